@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use hyperscale_model::BlobHash;
 use hyperscale_system::TerminalModes;
 use hyperscale_system::local_socket::LocalStream;
 use serde::Deserialize;
@@ -126,7 +127,7 @@ impl FirstProcess {
     ///
     /// If Python or Locust is missing, or the file or an option is invalid.
     pub fn open(invocation: &Invocation) -> Result<(Arc<Self>, Options), LoadError> {
-        let Invocation { arguments, own_flags, variables, log } = invocation.clone();
+        let Invocation { arguments, own_flags, mut variables, log } = invocation.clone();
         let (output, logger) = log.map(start_logger).transpose()?.unzip();
         let settings = json!({
             "is_first": true,
@@ -136,6 +137,12 @@ impl FirstProcess {
             "own_flags": own_flags,
             "variables": variables,
         });
+
+        // A test must not read the client's token, but `uploads.py` must recognize a file with it.
+        if let Ok(token) = std::env::var("HYPERSCALE_TOKEN") {
+            let hash = BlobHash::of(token.as_bytes()).to_string();
+            variables.insert("HYPERSCALE_TOKEN_SHA256".to_owned(), hash);
+        }
 
         let terminal_modes = TerminalModes::save();
         let spawn = Spawn { settings, variables, output, has_input: true, ..Spawn::default() };

@@ -6,6 +6,7 @@ exception: they stay behind unless the test names them. The user is warned eithe
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
 import sys
@@ -45,7 +46,7 @@ KEY_CONTENT = re.compile(
 )
 CLIENT_TOKEN = re.compile(rb"(?m)^\s*(?:api_)?tokens?\s*=")
 # A shorter token could occur in test data by chance.
-SEARCHED_TOKEN_LENGTH_MIN = 16
+POSSIBLE_TOKEN = re.compile(rb"[\w+/.~-]{16,}=*")
 # These files mark a folder of the cluster itself: a CA, a node's certificates, or a data directory.
 CLUSTER_MARKS = "gossip.key", "cluster.key", "gate.redb", "manager.redb", "worker.lock"
 # The entries of a data directory, for a node that uses the test's own folder as one.
@@ -185,10 +186,15 @@ def is_private(path: Path, test_folder: Path) -> bool:
 
     with path.open("rb") as file:
         content = file.read(SEARCHED_BYTES_MAX)
-    own_token = os.fsencode(os.environ.get("HYPERSCALE_TOKEN", ""))
-    if len(own_token) >= SEARCHED_TOKEN_LENGTH_MIN and own_token in content:
+    if has_own_token(content):
         return True
     return bool(KEY_CONTENT.search(content) or (path.suffix == ".toml" and CLIENT_TOKEN.search(content)))
+
+
+def has_own_token(content: bytes) -> bool:
+    """This process knows only the hash of the client's token."""
+    wanted = os.environ.get("HYPERSCALE_TOKEN_SHA256")
+    return bool(wanted) and any(hashlib.sha256(word).hexdigest() == wanted for word in POSSIBLE_TOKEN.findall(content))
 
 
 def archived_names(path: Path) -> list[str]:

@@ -1,3 +1,4 @@
+import hashlib
 import tarfile
 import tempfile
 import unittest
@@ -46,7 +47,7 @@ class UploadsTest(unittest.TestCase):
         self.write("test/submit.sh", "hyperscale jobs --api-token other")
         data = self.write("test/tokens.csv", "of-the-target")
 
-        with mock.patch.dict("os.environ", HYPERSCALE_TOKEN=token):
+        with mock.patch.dict("os.environ", HYPERSCALE_TOKEN_SHA256=hashlib.sha256(token.encode()).hexdigest()):
             uploads = self.select()
 
         self.assertEqual(set(uploads.sizes), {data})

@@ -1,7 +1,7 @@
 //! The user knows which files leave the machine.
 
 use hyperscale_test_requires::needs;
-use hyperscale_testkit::{Recorder, SmallCluster, World};
+use hyperscale_testkit::{Process, Recorder, SmallCluster, WITHIN, World};
 use serde_json::Value;
 
 fn planned_uploads(world: &World, test: &str) -> Vec<String> {
@@ -88,4 +88,30 @@ class Visitor(HttpUser):
     {
         assert!(ended.stderr.contains(words), "{words}: {ended}");
     }
+}
+
+#[needs("locust")]
+#[test]
+fn a_file_with_the_token_of_the_client_stays_behind() {
+    let world = World::new().with_python();
+    let token = "0123456789abcdef-of-the-gate";
+    world.write("test/notes.txt", format!("Use {token} for staging."));
+    world.write("test/users.csv", "ann");
+    world.write(
+        "test/locustfile.py",
+        "
+from locust import HttpUser, task
+class Visitor(HttpUser):
+    host = 'http://127.0.0.1:1'
+    @task
+    def rest(self): pass",
+    );
+    let mut command = world.command();
+    command.args(["plan", "test/locustfile.py", "--output", "json"]).env("HYPERSCALE_TOKEN", token);
+
+    let ended = Process::start(&mut command).end(WITHIN);
+
+    ended.expect(0);
+    assert!(ended.stdout.contains("users.csv"), "{ended}");
+    assert!(!ended.stdout.contains("notes.txt\""), "{ended}");
 }
