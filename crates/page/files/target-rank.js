@@ -43,7 +43,7 @@ export function rankedSeries(series, findings) {
 const SERIES_SHOWN = 6;
 /** These measures repeat others in another unit, or are rarely the point. */
 const MINOR_MEASURE = /^server_(heap|network|memory_usage|requests_active|event_loop_lag)(\{|$)/;
-/** Nobody needs to see a resource whose usage stays below this fraction, unless it is one of these. */
+/** A resource is hidden at first if its usage stays below this fraction, unless it is one of these. */
 const NOTABLE_USAGE = 0.3,
   MAIN_USAGE = /^server_(cpu|pool|workers)(\{|$)/;
 

@@ -66,7 +66,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
         ],
     ),
     ("Show and save results", &["out", "open", "tag", "quiet", "no-color"]),
-    ("Observe the target", &["traceparent", "trace-link", "scrape"]),
+    ("Observe the target", &["traceparent", "trace-link", "scrape", "prometheus", "promql"]),
 ];
 
 /// Returns the text to print instead of clap's, if the command line is `run -h`.

@@ -113,8 +113,8 @@ pub use samples::{
 };
 pub use saved_rows::{RowBatch, RowBudget, RowDestination, SavedRows};
 pub use scraped::{
-    EXPORTERS, Exporter, Measure, ObservedServer, Part, Reading, Rule, Scraped, SeriesName,
-    ServerDoubt, ServerResult, ServerSeries, StatementCost, TargetMetrics, Term, label_value,
+    Measure, ObservedServer, Reading, Scraped, SeriesName, ServerDoubt, ServerResult, ServerSeries,
+    StatementCost, TargetMetrics, label_value,
 };
 pub use screenshots::{Screenshot, ScreenshotPiece, Screenshots};
 pub use series::{AllSeries, Gauge, SERIES_MAX, SeriesKey, Tags, Values};
@@ -125,8 +125,11 @@ pub use strain::{Strain, Unmeasured};
 pub use threshold::{
     Aggregate, Comparison, DatacenterFilter, Filter, Threshold, matches_any, matches_pattern,
 };
-pub use time_series::{IntervalData, Period, TimeSeries};
+pub use time_series::{IntervalData, TimeSeries};
 pub use watermark::{Arrival, Watermark};
+
+/// Start and end, in job time.
+pub type Period = (std::time::Duration, std::time::Duration);
 
 /// Counts the warnings of a script. The tag `error` has the warning's text.
 pub const SCRIPT_WARNINGS: &str = "script_warnings";

@@ -4,9 +4,8 @@
 //! keeps them as [`TargetMetrics`]. Every series belongs to one server, and servers are never merged.
 //!
 //! Besides the series that a server publishes, there are [`Measure`]s such as its CPU usage, which the
-//! table of [`EXPORTERS`] derives from them.
+//! worker derives from them.
 
-mod exporters;
 mod measure;
 mod series_name;
 mod slots;
@@ -22,7 +21,6 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::exporters::{EXPORTERS, Exporter, Part, Rule, Term};
 pub use self::measure::Measure;
 pub use self::series_name::{SeriesName, label_value};
 use self::slots::{Resolution, Slot};

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use self::stored::StoredSeries;
 use crate::point::Level;
-use crate::{Batch, Point, SparseHistogram, Stats};
+use crate::{Batch, Period, Point, SparseHistogram, Stats};
 
 /// From an age on, points have at least a certain length.
 struct Tier {
@@ -33,9 +33,6 @@ const TIERS: [Tier; 3] = [
     Tier { age: Duration::from_secs(600), resolution: Duration::from_secs(10) },
     Tier { age: Duration::from_secs(3_600), resolution: Duration::from_secs(60) },
 ];
-
-/// Start and end, in job time.
-pub type Period = (Duration, Duration);
 
 /// The data that a [`TimeSeries`] keeps for one interval.
 pub trait IntervalData: Default + Clone {

@@ -18,55 +18,18 @@ mod tests;
 use std::ops::Range;
 
 use hyperscale_metrics::{Measure, ObservedServer, Scraped, ServerSeries, TargetMetrics};
-use serde::{Deserialize, Serialize};
 
 use crate::format::moment;
 use crate::period::PeriodStats;
 use crate::result::{JobResult, SeriesPoint};
-use crate::servers::{load_time, server_in_words};
+use crate::server_statistics::load_time;
+use crate::servers::{Cause, CauseKind, server_in_words};
 use crate::statistics::median;
 
 /// The normal time has at least this length, if the run allows.
 const NORMAL_MS_MIN: u64 = 3_000;
 /// A shorter load without a rise says nothing about its resources.
 const LOAD_MS_MIN: u64 = 5_000;
-
-/// A resource or a statement that limits the target, or that will do so.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
-pub struct Cause {
-    /// What was found.
-    pub kind: CauseKind,
-    /// The name of the server.
-    pub server: String,
-    /// The name of the series or the text of the statement that shows it.
-    pub subject: String,
-    /// The finding, with its evidence.
-    pub text: String,
-}
-
-/// The kinds of causes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
-#[serde(rename_all = "snake_case")]
-pub enum CauseKind {
-    /// A resource, such as the CPU or a pool, filled up.
-    Resource,
-    /// Sessions of a database waited for locks.
-    Lock,
-    /// A statement became slower.
-    SlowStatement,
-    /// A statement reads much more than it returns.
-    Scan,
-    /// A statement runs many times in each iteration.
-    RepeatedStatement,
-    /// The application's calls to another service became slower.
-    Dependency,
-    /// Requests waited before the application took them.
-    Queue,
-    /// Memory kept growing under a steady load.
-    Leak,
-}
 
 /// When the largest rise of a run took place, in job time.
 pub(crate) struct RiseTimes {

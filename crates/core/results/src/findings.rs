@@ -26,11 +26,12 @@ use hyperscale_metrics::Scraped;
 use self::outages::{Outage, OutageKind, find_outages};
 use self::rises::{Rise, RiseKind, Subject};
 use self::wording::Wording;
-use crate::causes::{Cause, find_causes};
+use crate::causes::find_causes;
 use crate::format::pluralize;
 use crate::load_curve::LoadCurve;
 use crate::period::PeriodStats;
 use crate::result::{JobResult, SeriesPoint};
+use crate::servers::Cause;
 
 /// The first screen of a report has room for this many findings.
 pub const KEY_FINDINGS_MAX: usize = 3;

@@ -69,6 +69,7 @@ mod result;
 #[cfg(test)]
 mod sample;
 mod saturation;
+mod server_statistics;
 mod servers;
 mod standard_metrics;
 mod statistics;
@@ -97,7 +98,6 @@ pub use crate::annotations::{Annotation, AnnotationContent, RunOutcome, notes_as
 pub use crate::breakdown::{ServerTiming, SlowView};
 pub use crate::capacity::overload::{OverloadMonitor, TrialProgress};
 pub use crate::capacity::{abandon_search, conclude_trial, end_search, exact_rate, trial_text};
-pub use crate::causes::{Cause, CauseKind};
 pub use crate::charts::planned::script_tags;
 pub use crate::charts::schedule::Schedule;
 pub use crate::charts::{
@@ -125,7 +125,7 @@ pub use crate::number::{millis, nine_digits};
 pub use crate::period::PeriodStats;
 pub use crate::result::{EventRecord, JobResult, RESULT_FORMAT, SeriesPoint};
 pub use crate::saturation::GeneratorSaturation;
-pub use crate::servers::{ServerMetric, ServerSummary, StatementSummary};
+pub use crate::servers::{Cause, CauseKind, ServerMetric, ServerSummary, StatementSummary};
 pub use crate::standard_metrics::is_standard_metric;
 pub use crate::statistics::{count_rise, share_rise};
 pub use crate::status::RunStatus;

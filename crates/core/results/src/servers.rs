@@ -1,25 +1,12 @@
-//! The statistics of the target's servers and of their SQL statements, as a summary has them.
+//! What a summary says about the target's servers: their metrics, their SQL statements, and the causes.
 
-#![expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-
-use std::ops::Range;
-
-use hyperscale_metrics::{
-    Aggregate, Measure, ObservedServer, Scraped, ServerSeries, StatementCost, TargetMetrics, Unit,
-};
+use hyperscale_metrics::{Measure, Unit};
 use serde::{Deserialize, Serialize};
 
 use crate::format::shortened_name;
-use crate::number::nine_digits;
-use crate::period::PeriodStats;
-use crate::result::{JobResult, SeriesPoint};
 
-/// A summary has at most this many statements of each database.
-const STATEMENTS_MAX: usize = 30;
 /// In sentences, a longer statement loses its middle, which is usually a list of columns.
 const STATEMENT_CHARS_MAX: usize = 110;
-/// A database whose last sample was this close to the end of the load has seen all of it.
-const END_MARGIN_MS: u64 = 1_500;
 
 /// A server whose metrics were read. Its statistics cover the load, without any warm-up.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -83,25 +70,44 @@ pub struct StatementSummary {
     pub pages_read: f64,
 }
 
+/// A resource or a statement that limits the target, or that will do so.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
+pub struct Cause {
+    /// What was found.
+    pub kind: CauseKind,
+    /// The name of the server.
+    pub server: String,
+    /// The name of the series or the text of the statement that shows it.
+    pub subject: String,
+    /// The finding, with its evidence.
+    pub text: String,
+}
+
+/// The kinds of causes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
+#[serde(rename_all = "snake_case")]
+pub enum CauseKind {
+    /// A resource, such as the CPU or a pool, filled up.
+    Resource,
+    /// Sessions of a database waited for locks.
+    Lock,
+    /// A statement became slower.
+    SlowStatement,
+    /// A statement reads much more than it returns.
+    Scan,
+    /// A statement runs many times in each iteration.
+    RepeatedStatement,
+    /// The application's calls to another service became slower.
+    Dependency,
+    /// Requests waited before the application took them.
+    Queue,
+    /// Memory kept growing under a steady load.
+    Leak,
+}
+
 impl ServerSummary {
-    /// All servers of a result. `series` counts each request at the time at which it was due.
-    pub(crate) fn all(result: &JobResult, series: &[SeriesPoint], scraped: &Scraped) -> Vec<Self> {
-        let Some(metrics) = &result.target_metrics else { return Vec::new() };
-        let time_ms = load_time(result, series);
-        let slots = metrics.slots(time_ms.clone());
-
-        let summarize = |server: &ObservedServer| {
-            let chosen = server.series.iter().filter(|series| series.is_chosen);
-            Self {
-                name: server.name.clone(),
-                software: server.software.clone(),
-                metrics: chosen.filter_map(|series| ServerMetric::of(series, &slots)).collect(),
-                statements: statements(result, metrics, scraped, server, &time_ms),
-            }
-        };
-        metrics.servers.iter().map(summarize).collect()
-    }
-
     /// Its name in a sentence, as in "`app` (Node.js)".
     #[must_use]
     pub fn in_words(&self) -> String {
@@ -115,20 +121,6 @@ pub(crate) fn server_in_words(name: &str, software: Option<&str>) -> String {
 }
 
 impl ServerMetric {
-    fn of(series: &ServerSeries, slots: &Range<usize>) -> Option<Self> {
-        let value = |aggregate| series.aggregate(aggregate, slots.clone()).map(nine_digits);
-        Some(Self {
-            name: series.name.clone(),
-            title: series.title.clone(),
-            unit: series.unit.clone(),
-            min: value(Aggregate::Min)?,
-            avg: value(Aggregate::Mean)?,
-            max: value(Aggregate::Max)?,
-            last: value(Aggregate::Last)?,
-            growth: value(Aggregate::Growth).unwrap_or(0.0),
-        })
-    }
-
     /// The measure, unless the server has published this series itself.
     #[must_use]
     pub fn measure(&self) -> Option<Measure> {
@@ -137,21 +129,6 @@ impl ServerMetric {
 }
 
 impl StatementSummary {
-    fn of(text: &str, cost: StatementCost, iterations: u64) -> Self {
-        let whole = cost.zip_with(cost, |value, _| value.round());
-        Self {
-            text: text.to_owned(),
-            calls: whole.calls,
-            calls_per_iteration: (iterations > 0)
-                .then(|| nine_digits(cost.calls / iterations as f64)),
-            total_seconds: nine_digits(cost.seconds),
-            waiting_seconds: nine_digits(cost.waiting_seconds),
-            rows: whole.rows,
-            rows_read: whole.rows_read,
-            pages_read: whole.pages_read,
-        }
-    }
-
     /// The mean duration of an execution.
     #[must_use]
     pub fn mean_seconds(&self) -> f64 {
@@ -170,35 +147,4 @@ impl StatementSummary {
 /// A statement's text, short enough for a sentence.
 pub(crate) fn statement_in_words(text: &str) -> String {
     format!("`{}`", shortened_name(text, STATEMENT_CHARS_MAX))
-}
-
-/// The job time from the end of the setup and the warm-up to the last request of the load.
-pub(crate) fn load_time(result: &JobResult, series: &[SeriesPoint]) -> Range<u64> {
-    let from = result.warmup_end_ms().max(result.summary.load_started_ms);
-    let last = series.iter().rfind(|point| point.stats.requests() > 0);
-    from..last.map_or(from, SeriesPoint::end_ms).max(from)
-}
-
-fn statements(
-    result: &JobResult,
-    metrics: &TargetMetrics,
-    scraped: &Scraped,
-    server: &ObservedServer,
-    load_ms: &Range<u64>,
-) -> Vec<StatementSummary> {
-    // Only the iterations between the first and the last sample can have caused the calls.
-    let sampled = server.measured(Measure::Up).flat_map(|up| up.known(0..usize::MAX));
-    let sampled: Vec<usize> = sampled.filter(|(_, up)| *up > 0.0).map(|(slot, _)| slot).collect();
-    let (Some(&first), Some(&last)) = (sampled.first(), sampled.last()) else { return Vec::new() };
-
-    let first = first.max(metrics.slots(load_ms.clone()).start);
-    let [from_ms, to_ms] = [first, last + 1].map(|slot| slot as u64 * metrics.step_ms);
-    let to_ms = if to_ms + END_MARGIN_MS >= load_ms.end { u64::MAX } else { to_ms };
-    let iterations = PeriodStats::in_range(&result.series, from_ms, to_ms).stats.iterations;
-
-    let mut costs: Vec<_> = scraped.statements(&server.name, first..usize::MAX).collect();
-    costs.retain(|(_, cost)| cost.calls >= 0.5 || cost.waiting_seconds > 0.0);
-    costs.sort_by(|(_, a), (_, b)| b.busy_seconds().total_cmp(&a.busy_seconds()));
-    costs.truncate(STATEMENTS_MAX);
-    costs.into_iter().map(|(text, cost)| StatementSummary::of(text, cost, iterations)).collect()
 }

@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::account::AccountView;
 use crate::breakdown::{phases_us, server_timing};
-use crate::causes::Cause;
 use crate::client_verdict::ClientPart;
 use crate::comparison::Comparison;
 use crate::connections::ConnectionSummary;
@@ -22,7 +21,7 @@ use crate::generator::{GeneratorView, generator_health};
 use crate::input::SummaryInput;
 use crate::load_limit::{Capacity, Ramp};
 use crate::number::millis;
-use crate::servers::ServerSummary;
+use crate::servers::{Cause, ServerSummary};
 use crate::standard_metrics::is_standard_metric;
 use crate::status::RunStatus;
 use crate::step_summary::StepSummary;

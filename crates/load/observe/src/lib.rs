@@ -8,7 +8,7 @@
 //! - `prometheus` queries Prometheus, for servers that a worker cannot reach.
 //! - `database` reads the statement statistics and the lock waits of PostgreSQL or MySQL.
 //!
-//! The first two pass their samples to `measures`, which applies the table of exporters. This crate
+//! The first two pass their samples to `measures`, which applies the table of `rules`. This crate
 //! draws no conclusions: findings and thresholds belong to `results` and `metrics`.
 
 mod database;
@@ -17,6 +17,7 @@ mod exporter;
 mod exposition;
 mod measures;
 mod prometheus;
+mod rules;
 mod tracker;
 
 use hyperscale_plan::{Scrape, ScrapeKind};

@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use hyperscale_metrics::{
-    EXPORTERS, Exporter, Measure, Part, Period, Reading, Rule, SeriesName, Term, label_value,
-    matches_pattern,
-};
+use hyperscale_metrics::{Measure, Period, Reading, SeriesName, label_value, matches_pattern};
+
+use crate::rules::{EXPORTERS, Exporter, Part, Rule, Term};
 
 /// A measure is reported for at most this many disks, pools, or containers: those with the highest values.
 const PARTS_MAX: usize = 10;

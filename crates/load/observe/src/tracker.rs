@@ -94,7 +94,7 @@ impl Tracker {
 
         let values = self.series_values(&samples, &observed, snapshot.is_agent());
         let is_complete = self.report_values(values, during, &mut readings);
-        // Nobody expects all series of a common exporter, whose important ones are among the measures.
+        // A common exporter may exceed the limit, because its important series are among the measures.
         if !is_complete && (!has_measures || self.chosen.len() == REPORTED_MAX) {
             let problem =
                 format!("has more than {REPORTED_MAX} series; choose some with `metrics`");

@@ -90,7 +90,7 @@ measures! {
     RequestsActive "server_requests_active" "Requests in progress" Unit::NONE,
         "The mean number of requests that the application works on.";
     DependencyTime "server_dependency_time" "Time per outgoing call" Unit::SECONDS,
-        "The mean duration of the HTTP requests that the application sends to a service.";
+        "The mean duration of the requests that the application sends to a service.";
 }
 
 impl Measure {

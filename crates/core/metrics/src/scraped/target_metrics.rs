@@ -105,7 +105,7 @@ impl TargetMetrics {
 
 impl ObservedServer {
     /// The software of a whole machine.
-    pub(super) const HOST: &str = "host";
+    pub const HOST: &str = "host";
 
     /// Whether it is a whole machine, as opposed to a process or a container.
     #[must_use]

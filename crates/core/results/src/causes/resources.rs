@@ -107,7 +107,7 @@ impl Evidence<'_> {
             self.measured(limit.measure).filter(|(server, series)| is_candidate(server, series));
         let full = candidates
             .filter_map(|(server, series)| Some((server, series, self.full_level(limit, series)?)));
-        let (server, series, level) = full.max_by(|a, b| a.2.total_cmp(&b.2))?;
+        let (server, series, level) = full.max_by(|(.., a), (.., b)| a.total_cmp(b))?;
 
         let amount = |value: f64| rounded_amount(value, &series.unit);
         let before = self.normal.as_ref().and_then(|normal| normal.median(series));
@@ -158,7 +158,9 @@ impl Evidence<'_> {
             .filter(|&(.., before, during)| {
                 during >= 2.0 * before && during - before >= EXPLAINED_LATENCY_MIN * added_seconds
             })
-            .max_by(|a, b| (a.3 - a.2).total_cmp(&(b.3 - b.2)))?;
+            .max_by(|(.., a_before, a_during), (.., b_before, b_during)| {
+                (a_during - a_before).total_cmp(&(b_during - b_before))
+            })?;
 
         let service = series.part().map_or("other services".to_owned(), |part| format!("`{part}`"));
         let text = format!(
@@ -191,7 +193,7 @@ impl Evidence<'_> {
         let counted: f64 =
             applications.iter().map(|(.., seconds, active)| active / seconds.max(1e-6)).sum();
         let (server, series, own_seconds, active) =
-            applications.into_iter().max_by(|a, b| a.3.total_cmp(&b.3))?;
+            applications.into_iter().max_by(|(.., a), (.., b)| a.total_cmp(b))?;
         if active < 0.8 || counted < self.strained.throughput / 2.0 || own_seconds > added_seconds {
             return None;
         }

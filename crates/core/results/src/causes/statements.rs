@@ -1,6 +1,6 @@
 //! Finds the SQL statement that waits for locks, has become slow, or does needless work.
 
-use hyperscale_metrics::{Measure, ObservedServer, StatementCost};
+use hyperscale_metrics::{Measure, ObservedServer, ServerSeries, StatementCost};
 
 use super::{Cause, CauseKind, Evidence, Times, in_words};
 use crate::format::{pluralize, us};
@@ -33,6 +33,16 @@ struct Strained<'a> {
     cost: StatementCost,
 }
 
+/// The lock waits of a database in the strained time.
+struct LockWaits<'a> {
+    server: &'a ObservedServer,
+    series: &'a ServerSeries,
+    /// The mean number of waiting sessions.
+    waiting: f64,
+    /// The statement that has waited the longest, if it is known.
+    statement: Option<Strained<'a>>,
+}
+
 impl<'a> Evidence<'a> {
     fn strained_statements(&self) -> impl Iterator<Item = Strained<'a>> {
         self.metrics.servers.iter().flat_map(|server| {
@@ -59,16 +69,13 @@ impl<'a> Evidence<'a> {
             // A job that is always blocked, whatever the load, has nothing to do with the rise.
             let normal = self.normal.as_ref().and_then(|normal| normal.mean(series));
             let is_old = normal.is_some_and(|normal| waiting < 1.5 * normal);
-            (!is_old).then_some((
-                server,
-                series,
-                waiting,
-                statement.filter(|main| main.cost.waiting_seconds > 0.0),
-            ))
+            let statement = statement.filter(|main| main.cost.waiting_seconds > 0.0);
+            (!is_old).then_some(LockWaits { server, series, waiting, statement })
         });
         // An exporter may see the same waits as the connection that also knows their statement.
-        let (server, series, waiting, statement) =
-            waits.max_by(|a, b| a.3.is_some().cmp(&b.3.is_some()).then(a.2.total_cmp(&b.2)))?;
+        let LockWaits { server, series, waiting, statement } = waits.max_by(|a, b| {
+            a.statement.is_some().cmp(&b.statement.is_some()).then(a.waiting.total_cmp(&b.waiting))
+        })?;
 
         let place =
             statement.as_ref().map(|main| format!(", mostly in {}", statement_in_words(main.text)));

@@ -1,7 +1,6 @@
 //! Generates the reference's tables of executors, metrics, and functions.
 
-use hyperscale_metrics::{BuiltIn, MetricKind};
-use hyperscale_metrics::{EXPORTERS, Measure};
+use hyperscale_metrics::{BuiltIn, Measure, MetricKind};
 use hyperscale_plan::FlowMetric;
 use hyperscale_plan::expr::functions::SIGNATURES;
 use hyperscale_protocol::Registry;
@@ -17,7 +16,6 @@ pub(super) fn expand(protocols: Registry, text: &str) -> String {
         "{{executors}}" => executors(),
         "{{metrics}}" => built_in_metrics(),
         "{{measures}}" => measures(),
-        "{{exporters}}" => exporters(),
         "{{aggregates}}" => aggregates(),
         "{{functions}}" => functions(),
         line => line.to_owned(),
@@ -94,17 +92,6 @@ fn measures() -> String {
     let mut table = Table::new("Measure", "Description");
     for measure in Measure::ALL {
         table.add_row(&format!("`{}`", measure.name()), measure.description());
-    }
-    table.markdown
-}
-
-fn exporters() -> String {
-    let mut table = Table::new("Exporter", "Measures");
-    for exporter in EXPORTERS {
-        let mut names: Vec<_> =
-            exporter.rules.iter().map(|rule| format!("`{}`", rule.measure.name())).collect();
-        names.dedup();
-        table.add_row(exporter.name, &names.join(", "));
     }
     table.markdown
 }

@@ -156,6 +156,8 @@ fn the_counters_of_two_processes_behind_one_address_are_not_mixed() {
 
     let read = readings(&[], &[&scrape(10, 1), &scrape(11, 50), &scrape(10, 2)]);
 
-    assert_eq!(read.len(), 1, "{read:?}");
-    assert!(read[0].starts_with("several processes respond"), "{read:?}");
+    // The second scrape looks like a restart, which changes the start time and yields no rate.
+    assert_eq!(read.len(), 2, "{read:?}");
+    assert_eq!(read[0], "process_start_time_seconds (0ns, 2s) 11");
+    assert!(read[1].starts_with("several processes respond"), "{read:?}");
 }

@@ -33,7 +33,7 @@ pub(super) fn subject(name: &str, may_be_published: bool) -> Option<Subject> {
     })
 }
 
-/// Without an aggregate, the condition must hold at all times.
+/// Without an aggregate, each value must pass.
 pub(super) const fn default_aggregate(op: Comparison) -> Aggregate {
     match op {
         Comparison::Greater | Comparison::GreaterEqual => Aggregate::Min,

@@ -3,54 +3,55 @@
 //! A rule applies if the endpoint has all its metrics. Of several rules for one measure, the first
 //! that applies is used.
 
-use super::{Measure, ObservedServer};
+use hyperscale_metrics::{Measure, ObservedServer};
 
 /// A program or library that publishes metrics.
 #[derive(Debug)]
-pub struct Exporter {
+pub(crate) struct Exporter {
     /// Its name in the reference.
-    pub name: &'static str,
+    #[cfg_attr(not(test), expect(dead_code, reason = "a test compares the reference with it"))]
+    pub(crate) name: &'static str,
     /// What it observes, as reports call it. `None` for a library that any program may use.
-    pub software: Option<&'static str>,
+    pub(crate) software: Option<&'static str>,
     /// An endpoint has this exporter if it has any of these metrics. Without any, every endpoint may.
-    pub markers: &'static [&'static str],
+    pub(crate) markers: &'static [&'static str],
     /// Whether it is a process of its own. The metrics of that process then say nothing about the target.
-    pub is_agent: bool,
+    pub(crate) is_agent: bool,
     /// The measures that it provides.
-    pub rules: &'static [Rule],
+    pub(crate) rules: &'static [Rule],
 }
 
 /// Computes a measure as `value * factor / divisor`, each of which is a sum of terms, or 1 if empty.
 #[derive(Debug)]
-pub struct Rule {
+pub(crate) struct Rule {
     /// The result.
-    pub measure: Measure,
+    pub(crate) measure: Measure,
     /// The amount in use.
-    pub value: &'static [Term],
+    pub(crate) value: &'static [Term],
     /// Usually the limit.
-    pub divisor: &'static [Term],
+    pub(crate) divisor: &'static [Term],
     /// The divisor of a limit that is itself a ratio.
-    pub factor: &'static [Term],
+    pub(crate) factor: &'static [Term],
     /// What gets a series of its own.
-    pub part: Part,
+    pub(crate) part: Part,
 }
 
 /// The sum of the series of a metric.
 #[derive(Debug, Clone, Copy)]
-pub struct Term {
+pub(crate) struct Term {
     /// The name of the metric.
-    pub metric: &'static str,
+    pub(crate) metric: &'static str,
     /// Whether the increase per second counts, instead of the value.
-    pub is_rate: bool,
+    pub(crate) is_rate: bool,
     /// A label, and the patterns that its value must match.
-    pub filter: Option<(&'static str, &'static [&'static str])>,
+    pub(crate) filter: Option<(&'static str, &'static [&'static str])>,
     /// The sum is multiplied by it.
-    pub weight: f64,
+    pub(crate) weight: f64,
 }
 
 /// How the series of a rule's metrics are grouped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Part {
+pub(crate) enum Part {
     /// The measure describes the whole server.
     Whole,
     /// There is a series for each value of this label.
@@ -61,7 +62,7 @@ pub enum Part {
 
 impl Rule {
     /// All of its terms.
-    pub fn terms(&self) -> impl Iterator<Item = &'static Term> + use<> {
+    pub(crate) fn terms(&self) -> impl Iterator<Item = &'static Term> + use<> {
         self.value.iter().chain(self.divisor).chain(self.factor)
     }
 
@@ -105,7 +106,7 @@ const fn rate(metric: &'static str) -> Term {
 }
 
 /// All exporters. The first that an endpoint has names its software.
-pub const EXPORTERS: &[Exporter] = &[
+pub(crate) const EXPORTERS: &[Exporter] = &[
     NODE, CADVISOR, POSTGRES, MYSQL, REDIS, NGINX, JVM, HIKARI, NODE_JS, PYTHON, GO, PROCESS, HTTP,
 ];
 
@@ -370,3 +371,22 @@ const HTTP: Exporter = Exporter {
         mean!(DependencyTime, "http_client_request_duration_seconds").per("server_address"),
     ],
 };
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reference_lists_the_measures_of_each_exporter() {
+        let page = include_str!("../../../languages/yaml/src/reference/pages/outputs.md.in");
+
+        for exporter in EXPORTERS {
+            let mut names: Vec<_> =
+                exporter.rules.iter().map(|rule| format!("`{}`", rule.measure.name())).collect();
+            names.dedup();
+
+            let row = format!("| {} | {} |", exporter.name, names.join(", "));
+            assert!(page.contains(&row), "the page lacks this row: {row}");
+        }
+    }
+}
