@@ -95,6 +95,7 @@ class Visitor(HttpUser):
 fn a_file_with_the_token_of_the_client_stays_behind() {
     let world = World::new().with_python();
     let token = "0123456789abcdef-of-the-gate";
+    std::fs::create_dir(world.path("test")).unwrap();
     world.write("test/notes.txt", format!("Use {token} for staging."));
     world.write("test/users.csv", "ann");
     world.write(
