@@ -140,6 +140,8 @@ struct AttemptTruth {
     load: Option<(Duration, Duration)>,
     /// Its share of the load.
     slice: Slice,
+    /// The other attempts that have sent the same share of the load, or a part of it.
+    rivals: Vec<AttemptId>,
     /// The steering version of the last load sent.
     steering_version: u64,
     /// `None` until it has started.
@@ -174,6 +176,8 @@ struct JobTruth {
     result: Option<Box<JobResult>>,
     shown: Option<LastView>,
     direction: DirectionTruth,
+    /// For each workflow, the sum of the VUs that its attempts had in their last steps with load.
+    last_vus: BTreeMap<WorkflowIndex, u64>,
     /// The unique rows that were sent, by source.
     rows: BTreeMap<DataIndex, BTreeSet<u64>>,
     /// The drawn iterations that have begun, with their part if each has the whole load.

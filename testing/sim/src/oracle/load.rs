@@ -4,11 +4,12 @@
 //! workflow's schedule, which does not advance during a pause. A *slice* is an attempt's share of
 //! the workflow's numbered VUs or iterations.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use hyperscale_model::{AttemptId, PartId, ShardId, Time};
+use hyperscale_model::{
+    AttemptId, AttemptNumber, JobId, PartId, PartIndex, ShardId, ShardIndex, Time, WorkflowIndex,
+};
 use hyperscale_plan::{Load, LoadKind, Plan, Slice, Split, Steering, Workflow};
 
 use super::{AttemptTruth, Oracle};
@@ -57,10 +58,21 @@ impl Oracle {
             }
         }
 
-        self.attempts.entry(sent.attempt).or_default().record_load(sent, period.end);
+        let truth = self.attempts.entry(sent.attempt).or_default();
+        let earlier_vus = truth.active.map(|(_, vus)| vus);
+        truth.record_load(sent, period.end);
         if sent.vus == 0 {
             return Ok(()); // Interrupted iterations and cleanup are not scheduled load.
         }
+
+        if earlier_vus.is_none() {
+            self.find_rivals(sent.attempt);
+        }
+        let shard = sent.attempt.shard;
+        let job = self.jobs.entry(shard.job).or_default();
+        let last_vus = job.last_vus.entry(shard.workflow).or_default();
+        *last_vus = *last_vus + sent.vus - earlier_vus.unwrap_or(0);
+        let vus_max = *last_vus;
 
         if workflow.is_directed {
             self.check_directed_load(period.start, sent, workflow)?;
@@ -69,18 +81,40 @@ impl Oracle {
         self.check_no_overlap(period.start, sent, load.kind())?;
 
         // An arrival rate is limited by its starts, which `check_steering` has checked.
-        if load.kind() != LoadKind::Arrivals {
-            let vus = self.active_vus(period.start, sent.attempt.shard, &plan.run.split);
-            let allowed = self.allowed_vus(excused_until, period.start, sent.attempt.shard, load);
-            if vus > allowed {
-                return Err(violation!(
-                    LoadWithinPlan,
-                    "{vus} users for {}, {allowed} allowed",
-                    sent.attempt
-                ));
-            }
+        if load.kind() == LoadKind::Arrivals {
+            return Ok(());
+        }
+
+        // The exact count visits every attempt, which is too slow for thousands of workers.
+        let allowed = self.allowed_vus(excused_until, period.start, shard, load);
+        if vus_max <= allowed {
+            return Ok(());
+        }
+        let vus = self.active_vus(period.start, shard, &plan.run.split);
+        if vus > allowed {
+            let id = sent.attempt;
+            return Err(violation!(LoadWithinPlan, "{vus} users for {id}, {allowed} allowed"));
         }
         Ok(())
+    }
+
+    /// Links an attempt that sends its first load with those that have sent the same share: the
+    /// attempts of the same shard, and of a shard that is related to it by a split.
+    fn find_rivals(&mut self, attempt: AttemptId) {
+        let shard = attempt.shard;
+        let slice = self.attempts[&attempt].slice.clone();
+
+        let mut rivals = Vec::new();
+        for (id, other) in &mut self.attempts {
+            let is_related = id.shard.part_id() == shard.part_id()
+                && id.shard.workflow == shard.workflow
+                && (contains_slice(&slice, &other.slice) || contains_slice(&other.slice, &slice));
+            if *id != attempt && other.active.is_some() && (id.shard == shard || is_related) {
+                other.rivals.push(attempt);
+                rivals.push(*id);
+            }
+        }
+        self.attempts.entry(attempt).or_default().rivals = rivals;
     }
 
     /// Checks that no unique row and no shared iteration is drawn twice.
@@ -188,20 +222,11 @@ impl Oracle {
         AllowedSteerings { required_version, unpaused: steerings }
     }
 
-    /// Checks that no other attempt sends the same share of the load: neither one of the same
-    /// shard, nor one of a shard that is related to it by a split.
+    /// Checks that no other attempt sends the same share of the load at the same time.
     fn check_no_overlap(&self, at: Time, sent: &SentLoad, kind: LoadKind) -> CheckResult {
-        let shard = sent.attempt.shard;
-        let slice = &self.attempts[&sent.attempt].slice;
-
-        for (id, other) in self.attempts_of(shard.job) {
+        for id in &self.attempts[&sent.attempt].rivals {
+            let other = &self.attempts[id];
             let Some((until, _)) = other.active else { continue };
-            let is_related = id.shard.part == shard.part
-                && id.shard.workflow == shard.workflow
-                && (contains_slice(slice, &other.slice) || contains_slice(&other.slice, slice));
-            if *id == sent.attempt || (id.shard != shard && !is_related) {
-                continue;
-            }
 
             if kind == LoadKind::Arrivals {
                 check_handover(sent, *id, other)?;
@@ -231,10 +256,8 @@ impl Oracle {
 
     /// Maximum number of VUs that a shard's workflow may have at time `at`.
     fn allowed_vus(&self, excused_until: Time, at: Time, shard: ShardId, load: &Load) -> u64 {
-        let parts: BTreeSet<PartId> =
-            self.attempts_of(shard.job).map(|(id, _)| id.shard.part_id()).collect();
-        let steerings = parts
-            .into_iter()
+        let steerings = self
+            .parts_with_attempts(shard.job)
             .flat_map(|part| self.allowed_steerings(excused_until, at, part).unpaused);
         let vus = steerings.map(|steering| match (load, steering.amounts.get(&shard.workflow)) {
             (Load::ExternallyControlled { vus, .. }, None) => *vus,
@@ -242,6 +265,19 @@ impl Oracle {
             (_, Some(amount)) => amount.scale_vus(load.vus_max()),
         });
         vus.max().map_or(0, u64::from)
+    }
+
+    /// Skips from the first attempt of one part to that of the next.
+    fn parts_with_attempts(&self, job: JobId) -> impl Iterator<Item = PartId> {
+        let first_from = move |part: PartIndex| {
+            let shard = ShardId { job, part, workflow: WorkflowIndex(0), shard: ShardIndex(0) };
+            let first = AttemptId { shard, number: AttemptNumber(0) };
+            let (id, _) = self.attempts.range(first..).next()?;
+            (id.shard.job == job).then(|| id.shard.part_id())
+        };
+        std::iter::successors(first_from(PartIndex(0)), move |id| {
+            first_from(PartIndex(id.part.0 + 1))
+        })
     }
 }
 
