@@ -1,6 +1,7 @@
 //! Jobs whose VUs a client sets.
 
 use hyperscale_api::Directive;
+use hyperscale_metrics::{LoadCounts, vu_micros};
 use hyperscale_plan::{DIRECTOR_SILENCE_MAX, Director, ScaleLevel};
 use hyperscale_wire::StopReason;
 
@@ -108,6 +109,27 @@ fn a_finished_job_that_never_reported_misses_exactly_the_directed_load() {
     assert_eq!((summary.account[0].planned, summary.account[0].missing), (46.0, 46.0));
     let shape = summary.account[0].shape.unwrap();
     assert_eq!((shape.peak, shape.duration_ms), (10.0, Some(7_000)));
+}
+
+#[test]
+fn vus_that_finish_after_the_directors_end_are_not_planned_load() {
+    let mut rig = Rig::new();
+    let part = rig.run_directed(Director::Optional);
+    let mut delta = rig.delta_with_request(part, 1, 0);
+    // Two VUs run for seven seconds, and then hang for four more.
+    let vu_time = vu_micros(2, 11 * SECOND);
+    delta.stats.load = Some(LoadCounts { due: vu_time, vu_time, ..LoadCounts::default() });
+
+    rig.set_vus(part.job, 1, 2);
+    rig.wait(7 * SECOND);
+    let directive = Directive { sequence: 2, finish: true, ..Directive::default() };
+    rig.ask(Request::Direct { job: part.job, directive });
+    rig.wait(4 * SECOND);
+    rig.message(batch_of(&delta));
+    rig.end(part, 2, vec![(delta.attempt, DeltaSeq(1))]);
+
+    let account = &rig.directed_summary(part.job).account[0];
+    assert_eq!((account.planned, account.done, account.missing), (14.0, 14.0, 0.0));
 }
 
 #[test]

@@ -273,19 +273,27 @@ impl<'a> RunAccount<'a> {
         // The schedule says nothing about a directed load, so the rest is what the commands have
         // asked for, and nothing else explains.
         self.account.remove_from_plan(rest.cause, rest.skipped);
+        let total = self.planned.demand(self.load_times.clone()).planned();
         if has_completed {
             if facts.attempts_of(self.key()).next().is_some() {
-                return;
+                return self.remove_graceful_stop(total);
             }
             self.rest = LoadCause::NotPlaced; // The job was ended before this part had cores.
         }
 
         let last = self.planned.demand(unreported);
-        let total = self.planned.demand(self.load_times.clone()).planned();
         let unexplained = total.saturating_sub(self.account.planned).max(last.planned());
         let demand =
             Demand { scheduled: 0, wanted: unexplained - last.omitted, omitted: last.omitted };
         replace_missing(&mut self.account, self.rest, demand);
+    }
+
+    /// Reduces the account to the `directed` load. Workers do not know that a director has ended
+    /// the job, so they also report the VUs that finish their iterations afterwards.
+    fn remove_graceful_stop(&mut self, directed: u64) {
+        let excess = self.account.planned.saturating_sub(directed).min(self.account.done);
+        self.account.planned -= excess;
+        self.account.done -= excess;
     }
 }
 
