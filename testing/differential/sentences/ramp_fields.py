@@ -93,6 +93,8 @@ class RampFields:
             sum(self.iteration_rate(flow, level, *time) * len(flow.steps) for flow, level in levels.items())
             for time in self.times_at_limit()
         ]
+        # The medians leave out the queue of a target that is at its limit.
+        rates.append(min(*rates, sustained_requests(self.log, self.case.steps)))
         require_within("the request rate at that load", self.ramp["requests_per_second"], rates, THROUGHPUT_FRACTION)
 
     def check_users(self) -> None:
