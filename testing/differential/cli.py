@@ -5,6 +5,7 @@ import signal
 import sys
 from types import FrameType
 
+from .causes import experiments
 from .causes import suite as causes
 from .errors import suite as errors
 from .failover import suite as failover
@@ -30,6 +31,7 @@ SUITES = {
     "errors": errors,
     "sentences": sentences,
     "causes": causes,
+    "experiments": experiments,
     "failover": failover,
     "timeline": timeline,
     "imports": imports,

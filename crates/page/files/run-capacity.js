@@ -8,7 +8,7 @@ import { logRange, logTicks, wholeTicks } from "./scale.js";
 
 /**
  * @typedef {{ job: string, kind: string, rate: number, outcome: string, reason: string, measured_s: number, requests: number,
- *   failed: number, p50_us: number, p95_us: number, p99_us: number, took_s?: number }} Trial
+ *   failed: number, p50_us: number, p95_us: number, p99_us: number, took_s?: number, without?: string }} Trial
  */
 /**
  * @typedef {{ holds: number | null, fails: number | null, ended: string | null, text: string,
@@ -18,7 +18,7 @@ import { logRange, logTicks, wholeTicks } from "./scale.js";
 /** @typedef {{ figure: string, limit: number | null, step: number | null }} Goal */
 
 /** @type {Record<string, string>} */
-const TRIAL_KINDS = { short: "search", long: "confirmation", recovery: "recovery" };
+const TRIAL_KINDS = { short: "search", long: "confirmation", recovery: "recovery", experiment: "with all steps" };
 const CURVES = /** @type {const} */ ([["p50_us", "p50"], ["p95_us", "p95"], ["p99_us", "p99"]]);
 
 const LEGEND_AND_LABEL_WIDTH = 220;
@@ -39,14 +39,14 @@ export function drawCapacity({ plan, view: { capacity, thresholds } }, source) {
   show("trials-say", `All ${trials.length} trials`);
   show("trials", table([
     ["rate", "", (/** @type {Trial} */ trial) => rowHead(rate(trial.rate))],
-    ["purpose", "w2", (/** @type {Trial} */ { kind }) => TRIAL_KINDS[kind]],
+    ["purpose", "wraps", (/** @type {Trial} */ { kind, without }) => without ? `without ${without}` : TRIAL_KINDS[kind]],
     ["duration", "n w2", (/** @type {Trial} */ trial) => count(trial.measured_s) + " s"],
     ["p95", "n", (/** @type {Trial} */ trial) => latency(trial.p95_us / 1000)],
     ["error rate", "n w2", (/** @type {Trial} */ { failed, requests }) => share(failed / requests)],
     ["result", "wraps", (/** @type {Trial} */ { outcome, reason }) =>
       outcome === "holds" ? "✓ passed" : outcome === "fails" ? h("span.bad", "✗ " + reason) : h("span.ours", "! " + reason)],
   ], trials));
-  const counted = trials.filter(({ kind, outcome, p50_us: p50 }) => kind !== "recovery" && ["holds", "fails"].includes(outcome) && p50 > 0),
+  const counted = trials.filter(({ kind, outcome, p50_us: p50 }) => ["short", "long"].includes(kind) && ["holds", "fails"].includes(outcome) && p50 > 0),
     goal = thresholds.find(({ figure, step }) => figure.startsWith("latency.") && step == null);
 
   // The curve is the answer of a search that has ended. The page of another trial shows that trial over time.

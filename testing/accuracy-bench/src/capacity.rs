@@ -243,6 +243,7 @@ fn search(target: &mut Target, mut plan: Plan, p95_max: f64) -> Option<Capacity>
         left_s: 0.0,
         trials: Vec::new(),
         usual: None,
+        optional_steps: Vec::new(),
     };
     let mut capacity = None;
     let mut limit_s: f64 = 0.0;

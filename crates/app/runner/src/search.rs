@@ -12,7 +12,7 @@ use std::time::Duration;
 use hyperscale_client::Api;
 use hyperscale_locust::Locustfile;
 use hyperscale_model::{FailureKind, JobId};
-use hyperscale_plan::{Order, Search, SearchEnd, TrialKind, TrialTemplate};
+use hyperscale_plan::{Order, Search, SearchEnd, SearchState, TrialKind, TrialTemplate};
 use hyperscale_results::{JobResult, conclude_trial, exact_rate, job_time, plain, trial_text};
 use hyperscale_yaml::Compiled;
 use tokio::time::{Instant, sleep_until};
@@ -86,12 +86,14 @@ impl Searcher {
             // An attendant supervises a locustfile's Python process, and its relay carries the
             // messages between that process and the workers.
             let attendant = (self.import_locustfile)()?.map(Attendant::begin).transpose()?;
-            let job = nodes.submit(self.trial(&search, order), deadline, &mut signals).await?;
+            let trial = self.trial(&search, order);
+            let announcement = trial.plan.run.searching.as_deref().map(announcement);
+            let job = nodes.submit(trial, deadline, &mut signals).await?;
             let api = nodes.api();
             if let Some(attendant) = &attendant {
                 attendant.relay().connect(api, job);
             }
-            self.print_progress(began, &announcement(order));
+            self.print_progress(began, &announcement.unwrap_or_default());
 
             let cancelled = watch_trial(api, job, order, deadline + GRACE, &mut signals).await?;
             let mut result = fetch_result(api, job).await?;
@@ -228,11 +230,15 @@ fn next_trial(
     }
 }
 
-fn announcement(Order { kind, rate, warm_up_s, measured_s }: Order) -> String {
-    let verb = match kind {
-        TrialKind::Short => "trying",
-        TrialKind::Long => "confirming",
-        TrialKind::Recovery => "resting at",
+fn announcement(state: &SearchState) -> String {
+    let Order { kind, rate, warm_up_s, measured_s } = state.order;
+    let rate = exact_rate(rate);
+    let purpose = match (kind, state.left_out_step()) {
+        (TrialKind::Short, _) => format!("trying {rate}"),
+        (TrialKind::Long, _) => format!("confirming {rate}"),
+        (TrialKind::Recovery, _) => format!("resting at {rate}"),
+        (TrialKind::Experiment, None) => format!("trying {rate} with all steps"),
+        (TrialKind::Experiment, Some(step)) => format!("trying {rate} without `{step}`"),
     };
-    format!("{verb} {} for {:.0} s", exact_rate(rate), warm_up_s + measured_s)
+    format!("{purpose} for {:.0} s", warm_up_s + measured_s)
 }

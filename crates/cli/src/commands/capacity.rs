@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use clap::builder::TypedValueParser;
 use clap::parser::ValueSource;
-use hyperscale_plan::{Search, SearchTime, TrialTemplate, UnitError, VuLimit};
+use hyperscale_plan::{
+    IterationSteps, Plan, Search, SearchTime, TrialTemplate, UnitError, VuLimit,
+};
 use hyperscale_results::{duration, exact_rate, plain, pluralize, threshold_label};
 use hyperscale_runner::ending::RunOptions;
 use hyperscale_runner::exit::{Exit, Failure};
@@ -70,6 +72,10 @@ pub(crate) struct CapacityArgs {
     /// sets `warmup`, that value is the default [default: 2s]
     #[arg(long, alias = "warmup", value_name = "DURATION", value_parser = values::duration)]
     warm_up: Option<Duration>,
+    /// Also find the step that limits the target, by repeating an overload with one step left out
+    /// at a time. This needs a YAML test
+    #[arg(long)]
+    find_bottleneck: bool,
     /// Maximum number of VUs per workflow. VUs that need unique rows are also limited by the
     /// number of rows [default: 10,000, or the test's own limit if that is higher]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
@@ -317,6 +323,7 @@ impl CapacityArgs {
             // This will hold the target's statistics from the healthiest trial.
             // The diagnosis compares other trials with them.
             usual: None,
+            optional_steps: self.optional_steps(&test.plan)?,
         };
         let time = search.estimated_time();
         if self.time_limit.is_default {
@@ -351,6 +358,26 @@ impl CapacityArgs {
             has_default_limit: self.time_limit.is_default,
             is_quiet: self.outputs.quiet,
         })
+    }
+
+    /// Returns the steps that `--find-bottleneck` leaves out in turn.
+    fn optional_steps(&self, plan: &Plan) -> Result<Vec<String>, Failure> {
+        if !self.find_bottleneck {
+            return Ok(Vec::new());
+        }
+
+        let IterationSteps { optional, required } = IterationSteps::of(plan);
+        if optional.len() + required.len() < 2 {
+            return Err(invalid(
+                "--find-bottleneck needs a YAML test with at least two request steps; it cannot leave out the requests of a script or a locustfile",
+            ));
+        }
+        if optional.is_empty() {
+            return Err(invalid(
+                "--find-bottleneck can leave out no step, because all steps capture values; remove the captures that no later step needs",
+            ));
+        }
+        Ok(optional)
     }
 
     /// Returns `--start-rate`, or else the rate of the test's own load.

@@ -34,7 +34,7 @@ const COMMANDS: [&str; 4] = ["run", "submit", "plan", "capacity"];
 
 /// Headings with the long names of their flags. Each command has only some of the flags.
 const GROUPS: [(&str, &[&str]); 8] = [
-    ("Search", &["max-rate", "start-rate", "time-limit", "trial", "warm-up"]),
+    ("Search", &["max-rate", "start-rate", "time-limit", "trial", "warm-up", "find-bottleneck"]),
     ("Set the load", &["vus", "duration", "rate", "iterations", "stage", "cores"]),
     ("Choose what runs", &["workflow", "environment", "set"]),
     ("Check that a test works", &["smoke", "debug", "step", "force"]),

@@ -121,9 +121,9 @@ pub use rows::{RowLease, UniqueRows};
 pub use runtime_name::RuntimeName;
 pub use saved_file::{SavedFile, SavedFormat, SavedNameError};
 pub use search::{
-    Bound, Bounds, Excess, HealthyStats, HealthyStepStats, Order, Search, SearchEnd,
-    SearchSetupError, SearchState, SearchTime, Trial, TrialKind, TrialOutcome, TrialTemplate,
-    VuLimit, asks_for_load,
+    Bound, Bounds, Excess, ExperimentResult, HealthyStats, HealthyStepStats, IterationSteps, Order,
+    Search, SearchEnd, SearchSetupError, SearchState, SearchTime, Trial, TrialKind, TrialOutcome,
+    TrialTemplate, VuLimit, asks_for_load,
 };
 pub use slice::Slice;
 pub use steering::{CEILING_MAX, LoadSteering, ScaleError, ScaleLevel, Steering};

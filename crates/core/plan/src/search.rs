@@ -10,6 +10,7 @@
 //! | Ramp-up | Short, each at twice the rate | Bisection if one fails; confirmation at `max_rate` |
 //! | Bisection | Between the passing and the failing rate | Confirmation once the two are close |
 //! | Confirmation run | Extra long, at the best rate | Final trial if it passes; else bisection |
+//! | Experiments, on request | Above the limit, without a step | Final trial |
 //! | Final trial | Long, a safety margin lower | The end if it passes; else bisection |
 //!
 //! Once a long trial has failed, bisection uses confirmation runs instead of short trials. After a
@@ -17,6 +18,7 @@
 
 mod bounds;
 mod estimate;
+mod experiment;
 mod next;
 mod rate;
 mod trial_plan;
@@ -28,6 +30,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::bounds::{Bound, Bounds};
 pub use self::estimate::SearchTime;
+pub use self::experiment::{ExperimentResult, IterationSteps};
 pub use self::trial_plan::{SearchSetupError, TrialTemplate, VuLimit, asks_for_load};
 
 /// Maximum number of trials in a search.
@@ -55,6 +58,9 @@ pub struct Search {
     /// The target's statistics in the trial that [`Search::healthiest_trial`] returns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usual: Option<HealthyStats>,
+    /// The steps that experiments leave out in turn. Without any, the search runs no experiment.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub optional_steps: Vec<String>,
 }
 
 /// The statistics of a target that is not overloaded.
@@ -113,6 +119,8 @@ pub enum TrialKind {
     Long,
     /// It shows at a low rate whether latency is normal again.
     Recovery,
+    /// It shows above the limit whether the test passes without a step.
+    Experiment,
 }
 
 /// A finished trial.
@@ -124,6 +132,9 @@ pub struct Trial {
     /// Its parameters.
     #[serde(flatten)]
     pub order: Order,
+    /// The step that an experiment has left out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub without: Option<String>,
     /// The result for its rate. Only `holds` and `fails` count in the search.
     pub outcome: TrialOutcome,
     /// The reason for the outcome, as a clause; empty if the trial passed.
@@ -258,6 +269,10 @@ impl Trial {
 
     fn is_recovery(&self) -> bool {
         self.order.kind == TrialKind::Recovery
+    }
+
+    fn is_experiment(&self) -> bool {
+        self.order.kind == TrialKind::Experiment
     }
 
     fn has_passed(&self) -> bool {

@@ -7,8 +7,10 @@
 //! - `trial` decides the outcome of a finished trial. It looks for `symptoms` of overload, which
 //!   include a growing `backlog` and a climbing latency (`trend`).
 //! - `diagnosis` describes what gave way in a trial that failed.
+//! - `bottleneck` states which step the experiments have found to be the limit.
 
 mod backlog;
+mod bottleneck;
 mod diagnosis;
 pub(crate) mod overload;
 mod symptoms;
@@ -21,7 +23,7 @@ use hyperscale_model::Verdict;
 use hyperscale_plan::{Bounds, Search, SearchEnd, Trial, TrialKind, TrialOutcome, TrialTemplate};
 
 use crate::format::{decimal, share, us};
-use crate::load_limit::Capacity;
+use crate::load_limit::{Bottleneck, Capacity};
 use crate::period::PeriodStats;
 use crate::result::JobResult;
 use crate::status::RunStatus;
@@ -80,7 +82,8 @@ pub fn conclude_trial(result: &mut JobResult) -> Option<Search> {
 
 /// Turns the result of a trial into the result of the whole search.
 pub fn end_search(result: &mut JobResult, search: &Search, end: SearchEnd) {
-    let capacity = Capacity::of(search, Some(end));
+    let bottleneck = Bottleneck::of(search, &result.plan, end);
+    let capacity = Capacity { bottleneck, ..Capacity::of(search, Some(end)) };
     let summary = &mut result.summary;
     summary.name.clone_from(&result.plan.name);
 
@@ -201,6 +204,7 @@ impl Capacity {
             text: describe_search(search, bounds, ended),
             broke: failed.map(|trial| trial.broke.clone()).unwrap_or_default(),
             failing_job: failed.map(|trial| trial.job),
+            bottleneck: None,
             trials: search.trials.clone(),
         }
     }

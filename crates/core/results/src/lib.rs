@@ -120,7 +120,7 @@ pub use crate::input::SummaryInput;
 pub use crate::live::{
     CurrentStats, ExampleView, LiveStep, LiveView, ScaleView, in_flight, live_rate,
 };
-pub use crate::load_limit::{Capacity, Ramp, RampEnd, RampUnit};
+pub use crate::load_limit::{Bottleneck, Capacity, Ramp, RampEnd, RampUnit};
 pub use crate::number::{millis, nine_digits};
 pub use crate::period::PeriodStats;
 pub use crate::result::{EventRecord, JobResult, RESULT_FORMAT, SeriesPoint};

@@ -91,6 +91,21 @@ pub struct Capacity {
     /// The trial at that rate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failing_job: Option<JobId>,
+    /// The result of `--find-bottleneck`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bottleneck: Option<Bottleneck>,
     /// All trials, in order.
     pub trials: Vec<Trial>,
+}
+
+/// What the trials that left out one step have shown.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
+pub struct Bottleneck {
+    /// The test passes at `rate` without any one of these steps. It is empty if no step was found.
+    pub steps: Vec<String>,
+    /// The iterations per second of the deciding trials; null if the trials decided nothing.
+    pub rate: Option<f64>,
+    /// The result as sentences.
+    pub text: String,
 }

@@ -311,6 +311,7 @@ fn output_lines(result: &JobResult) -> Vec<String> {
     if let Some(capacity) = &summary.capacity {
         lines.push(capacity.text.clone());
         lines.extend(capacity.users_text());
+        lines.extend(capacity.bottleneck.iter().map(|bottleneck| bottleneck.text.clone()));
         lines.extend_from_slice(&capacity.broke);
     }
 

@@ -100,3 +100,23 @@ fn only_a_long_journey_needs_workers_that_allow_a_long_graceful_stop() {
         assert_eq!(plan.needs.contains(capability), is_needed, "{pause}");
     }
 }
+
+#[test]
+fn steps_with_captures_are_never_left_out() {
+    let test = JOURNEY
+        .replace("LOAD", TEN_VUS)
+        .replace("- get: /save", "- { name: save, get: /save, capture: { id: { json: $.id } } }");
+
+    let search = prepare(&test, &["--find-bottleneck"]).unwrap().search;
+
+    assert!(matches!(&search.optional_steps[..], [step] if step != "edit/save"), "{search:?}");
+}
+
+#[test]
+fn a_test_with_one_step_has_no_bottleneck_to_find() {
+    let test = JOURNEY.replace("LOAD", TEN_VUS).replace("- get: /save", "");
+
+    let message = prepare(&test, &["--find-bottleneck"]).err().unwrap().to_string();
+
+    assert!(message.contains("at least two request steps"), "{message}");
+}

@@ -107,9 +107,9 @@ impl Search {
         (stays_slower && is_overstated).then_some((original, repetition))
     }
 
-    /// Returns all trials except recovery trials, which say nothing about the capacity.
+    /// Returns all trials except recovery trials and experiments, which say nothing about the capacity.
     fn measured_trials(&self) -> impl DoubleEndedIterator<Item = &Trial> {
-        self.trials.iter().filter(|trial| !trial.is_recovery())
+        self.trials.iter().filter(|trial| trial.is_short() || trial.is_long())
     }
 
     /// Returns the measured trials with an outcome, in order.

@@ -35,6 +35,7 @@ impl Search {
     /// Estimates the duration of the whole search, if the capacity is near or above the lowest rate
     /// so far. The estimate grows if trials reveal a lower capacity or longer iterations.
     #[must_use]
+    #[expect(clippy::cast_precision_loss, reason = "a number of steps")]
     pub fn estimated_time(&self) -> SearchTime {
         let lowest = self.upper_bound().map_or(self.start_rate, |upper| upper.rate() / 2.0);
         let mut rate = lowest.min(self.start_rate).max(Self::RATE_MIN);
@@ -46,13 +47,16 @@ impl Search {
             let short = self.trial_at(TrialKind::Short, rate);
             let seconds = |order: Order| order.total_s() + short.warm_up_s;
             let confirmation_s = seconds(self.confirmation_at(rate));
+            let long_s = seconds(self.trial_at(TrialKind::Long, rate));
+            let recovery_s = seconds(recovery_at(rate / 2.0, 0.0));
             ramp_up_s += seconds(short);
 
             let total_s = ramp_up_s
                 + SHORT_TRIALS * seconds(short)
-                + RECOVERY_TRIALS * seconds(recovery_at(rate / 2.0, 0.0))
+                + RECOVERY_TRIALS * recovery_s
                 + CONFIRMATION_RUNS * confirmation_s
-                + seconds(self.trial_at(TrialKind::Long, rate));
+                + self.expected_experiments() as f64 * (long_s + recovery_s)
+                + long_s;
             time.shortest_s = time.shortest_s.min(total_s);
             time.longest_s = time.longest_s.max(total_s);
 

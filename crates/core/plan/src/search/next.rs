@@ -207,7 +207,7 @@ impl Search {
         rounded(rate, 3)
     }
 
-    /// Returns the confirmation run at `best`, then the final trial, and after both `end`.
+    /// Returns the confirmation run at `best`, then any experiments, the final trial, and `end`.
     fn confirm_rate(&self, best: f64, end: SearchEnd) -> Result<Order, SearchEnd> {
         let Some(confirmation) = self.best_confirmation().filter(|trial| trial.is_at(best)) else {
             return Ok(self.confirmation_at(best));
@@ -219,7 +219,9 @@ impl Search {
         {
             return Err(end);
         }
-        Ok(self.trial_at(TrialKind::Long, self.safe_rate(confirmation)))
+
+        let final_trial = self.trial_at(TrialKind::Long, self.safe_rate(confirmation));
+        Ok(self.next_experiment(final_trial).unwrap_or(final_trial))
     }
 
     /// A trial at a low rate, if the target may still suffer from the last one. Each is longer than
@@ -266,8 +268,9 @@ impl Search {
         // Extend the warm-up if it was too short for earlier trials. Higher rates are ignored,
         // because overload may have slowed their iterations.
         let warm_up_s = self
-            .trials_with(TrialOutcome::Unsettled)
-            .filter(|trial| trial.rate() <= rate)
+            .trials
+            .iter()
+            .filter(|trial| trial.outcome == TrialOutcome::Unsettled && trial.rate() <= rate)
             .map(|trial| (trial.settles_s * SETTLING_FACTOR).ceil())
             .fold(self.warm_up_s, f64::max);
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use hyperscale_model::WorkflowIndex;
 
+use super::experiment::leave_out;
 use super::rate::rounded;
 use super::{Order, Search, SearchState};
 use crate::vu_rows::{DataUse, is_drawn, owners};
@@ -311,7 +312,12 @@ impl TrialTemplate {
         plan.run.warmup = Duration::from_secs_f64(order.warm_up_s);
         plan.run.deadline = plan.run.deadline.max(DEADLINE_DEFAULT + duration + journey);
         plan.name = plan.name.chars().take(NAME_CHARS_KEPT).collect::<String>() + Self::SUFFIX;
-        plan.run.searching = Some(Box::new(SearchState { search: search.clone(), order }));
+
+        let state = SearchState { search: search.clone(), order };
+        if let Some(step) = state.left_out_step() {
+            leave_out(&mut plan, step);
+        }
+        plan.run.searching = Some(Box::new(state));
         plan
     }
 

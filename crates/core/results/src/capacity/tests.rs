@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hyperscale_metrics::{Recorder, Sample, Stats, StepIndex};
 use hyperscale_model::{Outcome, SplitMix};
-use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Order, Threshold};
+use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Order, SearchState, Threshold};
 
 use super::*;
 use crate::result::SeriesPoint;
@@ -31,6 +31,9 @@ struct Queue {
     loses_metrics: bool,
     /// Seconds for which a trial waits for its last requests.
     timeout: f64,
+    /// If set, the search runs experiments. Without the step `login`, the servers answer at once,
+    /// with this outcome.
+    without_login: Option<Outcome>,
 }
 
 impl Queue {
@@ -46,6 +49,7 @@ impl Queue {
             burst: 0.0,
             loses_metrics: false,
             timeout: 10.0,
+            without_login: None,
         }
     }
 
@@ -55,9 +59,11 @@ impl Queue {
         clippy::cast_sign_loss,
         reason = "small and positive"
     )]
-    fn serve(&mut self, Order { rate, warm_up_s, measured_s, .. }: Order) -> Vec<SeriesPoint> {
+    fn serve(&mut self, state: &SearchState) -> Vec<SeriesPoint> {
+        let Order { rate, warm_up_s, measured_s, .. } = state.order;
+        let at_once = self.without_login.filter(|_| state.left_out_step() == Some("login"));
         let (seconds, random) = (warm_up_s + measured_s, &mut self.random);
-        let service = self.service * (0.98 + 0.04 * random.unit());
+        let service = at_once.map_or(self.service, |_| 0.001) * (0.98 + 0.04 * random.unit());
         self.free_at.iter_mut().for_each(|at| *at = at.max(self.burst));
         let mut windows: Vec<Recorder> = Vec::new();
         for start in (0..(rate * seconds) as u32).map(|number| f64::from(number) / rate) {
@@ -69,7 +75,7 @@ impl Queue {
             windows[first].start(StepIndex(0), None);
             let latency = Duration::from_secs_f64(end - start);
             let sample = Sample {
-                outcome: Outcome::Ok,
+                outcome: at_once.unwrap_or(Outcome::Ok),
                 status: None,
                 latency,
                 service_time: Duration::ZERO,
@@ -121,12 +127,18 @@ impl Queue {
             left_s,
             trials,
             usual: None,
+            optional_steps: self
+                .without_login
+                .iter()
+                .flat_map(|_| ["login", "list"])
+                .map(str::to_owned)
+                .collect(),
         };
         loop {
             let order = search.next().unwrap();
             let mut result = JobResult {
                 plan: template.plan(&search, order),
-                series: self.serve(order),
+                series: self.serve(&SearchState { search: search.clone(), order }),
                 ..blank.clone()
             };
             result.summary.job = hyperscale_model::JobId::from_parts(search.trials.len() as u64, 0);
@@ -160,6 +172,21 @@ fn a_search_has_confirmed_bounds_and_the_metrics_of_the_passing_rate() {
     assert!(capacity_of(&result).broke[0].contains("`browse/list` took"));
     assert_eq!(result.plan.workflows[0].load.peak_rate(), Some(holds));
     assert_eq!(result.summary.verdict, Verdict::Passed);
+}
+
+#[test]
+fn a_step_is_the_bottleneck_only_if_the_others_succeed_without_it() {
+    let bottleneck = |outcome| {
+        let queue = Queue { without_login: Some(outcome), ..Queue::new(4, 90.0, 1) };
+        capacity_of(&queue.search(0.3, 1_000.0, 900.0)).bottleneck.clone().unwrap()
+    };
+
+    let relieved = bottleneck(Outcome::Ok);
+    let refused = bottleneck(Outcome::Http4xx);
+
+    assert_eq!(relieved.steps, ["login"]);
+    assert!(relieved.text.starts_with("Fix `login` first: without it"), "{relieved:?}");
+    assert!(refused.steps.is_empty() && refused.text.starts_with("No single step"), "{refused:?}");
 }
 
 #[test]
@@ -225,8 +252,8 @@ fn the_backlog_of_a_start_is_waited_for() {
 #[test]
 fn refusals_that_go_on_are_no_backlog_although_latency_falls() {
     let mut result = Queue::new(4, 90.0, 1).search(9.0, 50.0, 900.0);
-    let order = result.plan.run.searching.as_ref().unwrap().order;
-    result.series = Queue { burst: 5.0, ..Queue::new(4, 90.0, 1) }.serve(order);
+    let state = result.plan.run.searching.clone().unwrap();
+    result.series = Queue { burst: 5.0, ..Queue::new(4, 90.0, 1) }.serve(&state);
     for (_, step) in result.series.iter_mut().flat_map(|it| &mut it.stats.steps) {
         let all = std::mem::take(&mut step.outcomes[Outcome::Ok]);
         (step.outcomes[Outcome::Ok], step.outcomes[Outcome::Http4xx]) = (all - all / 3, all / 3);
@@ -337,6 +364,7 @@ fn capacity_under_quota(mut now: f64) -> f64 {
         left_s: 3_600.0,
         trials: Vec::new(),
         usual: None,
+        optional_steps: Vec::new(),
     };
     let template = capacity_of(&Queue::new(4, 90.0, 1).search(0.3, 20.0, 900.0)).trials[0].clone();
 

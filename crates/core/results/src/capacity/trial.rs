@@ -48,8 +48,8 @@ const RECOVERED_FACTOR: f64 = 2.0;
 const RECOVERED_MARGIN_US: f64 = 5_000.0;
 /// The highest median that counts as normal if no trial has shown what is normal for the target.
 const RECOVERED_DEFAULT_US: f64 = 1e6;
-/// After an overload, the error rate may exceed the normal one by this much.
-const RECOVERED_ERROR_MARGIN: f64 = 0.05;
+/// After an overload, or without a step, the error rate may exceed the normal one by this much.
+const NORMAL_ERROR_MARGIN: f64 = 0.05;
 
 /// The reason of a trial that was stopped without a result. Later trials recognize it by this text.
 const STOPPED: &str = "the trial was stopped";
@@ -103,10 +103,11 @@ pub(super) fn evaluate(result: &JobResult, state: &SearchState) -> (Trial, Vec<T
             failed_threshold: first_not_passed(|view| view.value.is_some()),
             // Such a view is a failed pseudo-threshold that reports a problem with the load.
             load_failure: views.iter().find(|view| view.is_about_load && view.has_failed()),
-            is_confirmation: order.kind == TrialKind::Long,
+            is_confirmation: matches!(order.kind, TrialKind::Long | TrialKind::Experiment),
         },
     };
-    let trial = evaluation.decide(measure_trial(result, order, &measured));
+    let without = state.left_out_step().map(str::to_owned);
+    let trial = evaluation.decide(Trial { without, ..measure_trial(result, order, &measured) });
 
     for (threshold, view) in result.plan.thresholds.iter().zip(&mut views) {
         // A threshold is inconclusive (`not_judged`) if unanswered requests could make it fail.
@@ -127,6 +128,7 @@ fn measure_trial(result: &JobResult, order: &Order, measured: &PeriodStats<'_>) 
     Trial {
         job: summary.job,
         order: *order,
+        without: None,
         outcome: TrialOutcome::Holds,
         reason: String::new(),
         requests: outcomes.total(),
@@ -147,6 +149,12 @@ fn measure_trial(result: &JobResult, order: &Order, measured: &PeriodStats<'_>) 
 
 fn with_outcome(trial: Trial, outcome: TrialOutcome, reason: impl Into<String>) -> Trial {
     Trial { outcome, reason: reason.into(), ..trial }
+}
+
+#[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+fn has_more_errors(trial: &Trial, normal: &Trial) -> bool {
+    let error_rate = |trial: &Trial| trial.failed as f64 / trial.requests.max(1) as f64;
+    error_rate(trial) > error_rate(normal) + NORMAL_ERROR_MARGIN
 }
 
 /// All that the outcome of a trial depends on.
@@ -186,7 +194,8 @@ impl Evaluation<'_> {
             return with_outcome(trial, TrialOutcome::Disturbed, reason);
         }
 
-        match self.symptoms.failure().or_else(|| self.repeated_stop(&trial.order)) {
+        let failure = self.symptoms.failure().or_else(|| self.repeated_stop(&trial));
+        match failure.or_else(|| self.dependence_on_left_out_step(&trial)) {
             Some(failure) => self.decide_failure(trial, failure),
             None => self.decide_pass(trial),
         }
@@ -195,7 +204,7 @@ impl Evaluation<'_> {
     /// Decides whether a failure counts, or the rate should be tried again.
     fn decide_failure(&self, mut trial: Trial, failure: Failure<'_>) -> Trial {
         let order = trial.order;
-        let repetitions = self.unsettled_trials_like(&order);
+        let repetitions = self.unsettled_trials_like(&trial);
 
         if self.symptoms.is_improving() && repetitions < UNSETTLED_MAX {
             // A threshold failed, but the target got better during the trial. The first time, the
@@ -262,7 +271,7 @@ impl Evaluation<'_> {
             // Slow iterations were ruled out above, because a longer warm-up helps with those. A
             // stopped trial skips this case: a target that hangs also leaves nothing to measure.
             with_outcome(trial, TrialOutcome::Disturbed, "nothing was measured after the warm-up")
-        } else if self.symptoms.is_confirmation
+        } else if order.kind == TrialKind::Long
             && let Some(threshold) = self.threshold_without_data
         {
             let reason = format!("{} has no data; raise --trial", metric_label(threshold));
@@ -280,21 +289,33 @@ impl Evaluation<'_> {
 
     /// The client stops a trial that looks overloaded. Once may be chance, but a second stop of the
     /// same trial is a failure.
-    fn repeated_stop(&self, order: &Order) -> Option<Failure<'static>> {
-        let was_stopped_before =
-            self.search.trials.iter().any(|trial| trial.reason == STOPPED && trial.order == *order);
+    fn repeated_stop(&self, trial: &Trial) -> Option<Failure<'static>> {
+        let was_stopped_before = self
+            .earlier_trials_like(trial)
+            .any(|earlier| earlier.reason == STOPPED && earlier.order == trial.order);
         (self.was_stopped() && was_stopped_before)
             .then(|| Failure::because("the target falls behind again and again"))
     }
 
-    /// The number of earlier trials of the same kind and rate that were unsettled.
-    fn unsettled_trials_like(&self, order: &Order) -> usize {
-        let unsettled = self.search.trials.iter().filter(|trial| {
-            trial.outcome == TrialOutcome::Unsettled
-                && trial.order.kind == order.kind
-                && trial.order.rate.to_bits() == order.rate.to_bits()
-        });
-        unsettled.count()
+    /// The other steps may need one that was left out, such as a login that sets a cookie. Their
+    /// errors are then cheap for the target, so they must not pass for lack of a threshold.
+    fn dependence_on_left_out_step(&self, trial: &Trial) -> Option<Failure<'static>> {
+        let normal = self.search.healthiest_trial().filter(|_| trial.without.is_some())?;
+        has_more_errors(trial, normal).then(|| Failure::because("the other steps have errors"))
+    }
+
+    /// The earlier trials of the same kind and rate, with the same steps.
+    fn earlier_trials_like(&self, trial: &Trial) -> impl Iterator<Item = &Trial> {
+        self.search.trials.iter().filter(move |earlier| {
+            earlier.order.kind == trial.order.kind
+                && earlier.order.rate.to_bits() == trial.order.rate.to_bits()
+                && earlier.without == trial.without
+        })
+    }
+
+    fn unsettled_trials_like(&self, trial: &Trial) -> usize {
+        let earlier = self.earlier_trials_like(trial);
+        earlier.filter(|earlier| earlier.outcome == TrialOutcome::Unsettled).count()
     }
 
     /// Whether a confirmation run has passed at a higher rate, and for a longer time.
@@ -309,7 +330,6 @@ impl Evaluation<'_> {
 
     /// The reason, if a recovery trial shows that the target still suffers from an earlier
     /// overload.
-    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
     fn not_recovered_reason(&self, trial: &Trial) -> Option<String> {
         // The reference is the trial with the lowest median latency among those that passed.
         let Some(normal) = self.search.healthiest_trial() else {
@@ -321,8 +341,7 @@ impl Evaluation<'_> {
                 .then(|| format!("p50 is {}", us(trial.p50_us)));
         };
 
-        let error_rate = |trial: &Trial| trial.failed as f64 / trial.requests.max(1) as f64;
-        if trial.requests == 0 || error_rate(trial) > error_rate(normal) + RECOVERED_ERROR_MARGIN {
+        if trial.requests == 0 || has_more_errors(trial, normal) {
             let percentage = share(trial.failed, trial.requests);
             return Some(format!("{percentage} of the requests still fail"));
         }

@@ -464,6 +464,7 @@ fn searches_compare_by_their_rates() {
             text: format!("Passes at {holds}/s"),
             broke: Vec::new(),
             failing_job: None,
+            bottleneck: None,
             trials: Vec::new(),
         });
         result

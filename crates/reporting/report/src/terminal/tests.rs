@@ -17,6 +17,7 @@ fn the_headline_of_a_search_states_its_capacity() {
         text: "Passes at 86/s".to_owned(),
         broke: Vec::new(),
         failing_job: None,
+        bottleneck: None,
         trials: Vec::new(),
     });
 

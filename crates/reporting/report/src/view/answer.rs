@@ -31,7 +31,9 @@ impl Limit {
         let load = load_text(search.users, search.requests_per_second, search.holds?);
 
         let result = Some(&search.text).filter(|text| !headline.contains(*text));
-        let details = result.into_iter().chain(search.broke.first()).map(|text| plain(text));
+        let bottleneck = search.bottleneck.as_ref().map(|bottleneck| &bottleneck.text);
+        let details = result.into_iter().chain(bottleneck).chain(search.broke.first());
+        let details = details.map(|text| plain(text));
         Some(Self { title: title(is_reached, &load), details: details.collect(), is_reached })
     }
 
