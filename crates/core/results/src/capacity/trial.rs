@@ -103,7 +103,7 @@ pub(super) fn evaluate(result: &JobResult, state: &SearchState) -> (Trial, Vec<T
             failed_threshold: first_not_passed(|view| view.value.is_some()),
             // Such a view is a failed pseudo-threshold that reports a problem with the load.
             load_failure: views.iter().find(|view| view.is_about_load && view.has_failed()),
-            is_confirmation: matches!(order.kind, TrialKind::Long | TrialKind::Experiment),
+            is_confirmation: order.kind == TrialKind::Long,
         },
     };
     let without = state.left_out_step().map(str::to_owned);
@@ -271,7 +271,7 @@ impl Evaluation<'_> {
             // Slow iterations were ruled out above, because a longer warm-up helps with those. A
             // stopped trial skips this case: a target that hangs also leaves nothing to measure.
             with_outcome(trial, TrialOutcome::Disturbed, "nothing was measured after the warm-up")
-        } else if order.kind == TrialKind::Long
+        } else if self.symptoms.is_confirmation
             && let Some(threshold) = self.threshold_without_data
         {
             let reason = format!("{} has no data; raise --trial", metric_label(threshold));
