@@ -298,6 +298,13 @@ fn take_interrupted_requests(
             addition.first_byte.merge(&counted);
         }
 
+        // These ages are no latencies of successes, and `overdue` does not have them.
+        let mut merely_slow = counted;
+        merely_slow.subtract(&overdue);
+        if !merely_slow.is_empty() {
+            addition.failed_latency.get_or_insert_default().merge(&merely_slow);
+        }
+
         // A stream that far outlasts all others may never send what its step waits for, so it
         // counts as an unfinished response instead of a healthy stream. Without a measured limit,
         // no stream has succeeded, so there is nothing to compare it with.

@@ -1,7 +1,9 @@
 use hyperscale_model::WorkflowIndex;
 
 use super::*;
-use crate::{Aggregate, CheckName, Comparison, MetricKind, Recorder, Sample, StepName, Tags, Unit};
+use crate::{
+    Aggregate, BuiltIn, CheckName, Comparison, MetricKind, Recorder, Sample, StepName, Tags, Unit,
+};
 
 const STEP: StepIndex = StepIndex(0);
 
@@ -140,6 +142,24 @@ fn an_age_above_a_limit_is_a_latency_and_leaves_the_outcome_alone() {
     let step = figures.step(STEP).unwrap();
     assert_eq!((step.latency.len(), step.unanswered()), (11, 0));
     assert_eq!(step.latency.to_dense().max(), ms(1_800));
+}
+
+#[test]
+fn an_age_above_a_limit_is_not_the_latency_of_a_success() {
+    let limit = Threshold::of(
+        BuiltIn::Latency,
+        Aggregate::Max,
+        Comparison::Less,
+        0.1,
+        "latency.max < 100ms",
+    );
+    let recorder = recorder(&[(Outcome::Ok, 400, 50)], &silent(&[300, 9_000]));
+
+    let mut step = StepStats::<Histogram>::default();
+    step.merge(settled(recorder, &[limit]).step(STEP).unwrap());
+
+    assert_eq!((step.latency.len(), step.unanswered()), (52, 1));
+    assert_eq!(step.success_latency().len(), 50);
 }
 
 #[test]
