@@ -34,7 +34,8 @@ PLANTS = {
     "python-loop": Plant(Bookshop, STEADY, {"LOOP": 1}, ("SELECT copies", "25 times"), ("db",)),
     "python-leak": Plant(Bookshop, STEADY, {"LEAK_BYTES": 2e6}, ("memory of `app`", "kept growing"), ("app",)),
     "python-dependency": Plant(Bookshop, RAMP, {"TELLERS": 2}, ("to `bank` were slow",), ("app",)),
-    "python-proxy": Plant(Bookshop, RAMP, {"PROXY_CONNECTIONS": 12}, ("`nginx`", "refused connections"), ("nginx",)),
+    # Without a connection for its upstream, nginx answers with an error that none of its metrics counts.
+    "python-proxy": Plant(Bookshop, RAMP, {"PROXY_CONNECTIONS": 12}, ("all with status 500",)),
     "node-healthy": Plant(BoxOffice, STEADY),
     "node-healthy-ramp": Plant(BoxOffice, RAMP),
     "node-cpu": Plant(BoxOffice, RAMP, {"CPU_SECONDS": 0.09}, ("CPU of `app`",), ("app",)),

@@ -124,10 +124,13 @@ impl Evidence<'_> {
 
     /// The level of a series in the strained time, if its resource was full because of the load.
     fn full_level(&self, limit: &Limit, series: &ServerSeries) -> Option<f64> {
-        // Connections are refused in bursts, between which the rate is zero.
-        let is_rate = limit.measure == Measure::ConnectionsRefused;
-        let level_in =
-            |times: &super::Times| if is_rate { times.mean(series) } else { times.median(series) };
+        let level_in = |times: &super::Times| match limit.measure {
+            // Connections are refused in bursts, between which the rate is zero.
+            Measure::ConnectionsRefused => times.mean(series),
+            // A busy process answers its scrapes late, so some values get the CPU time of others.
+            Measure::Cpu => Some(times.median(series)?.max(times.mean(series)?)),
+            _ => times.median(series),
+        };
 
         let was_full_at_lower_load = self.normal.as_ref().is_some_and(|normal| {
             normal.throughput < LOWER_LOAD * self.strained.throughput

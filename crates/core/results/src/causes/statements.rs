@@ -189,7 +189,7 @@ fn scan(server: &ObservedServer, statement: &StatementSummary) -> Option<Cause> 
 fn repetition(server: &ObservedServer, statement: &StatementSummary) -> Option<Cause> {
     let calls = statement.calls_per_iteration?;
     let text = format!(
-        "{} ran {} per iteration in {}, which took {} in each. A loop may be sending it (N+1 queries).",
+        "{} ran {} per iteration in {}, which took {} in total. A loop may be sending it (N+1 queries).",
         statement_in_words(&statement.text),
         count_of(calls, "time"),
         in_words(server),
