@@ -262,12 +262,21 @@ impl<'a> EvaluatedRamp<'a> {
     fn limiter_rate(&self, work: impl Fn(&PeriodStats<'_>) -> Completed) -> Option<f64> {
         let levels = self.below.iter().chain(self.above).rev();
         let refusing: Vec<_> = levels.take_while(|level| level.has_refusals()).collect();
-        // The first of these periods still has the end of the burst.
-        let second = refusing.iter().rev().nth(1)?;
-
         let points = self.curve.rising_points(&self.result.series);
+
+        // The first of these periods still has the end of the burst.
+        let Some(second) = refusing.iter().rev().nth(1) else {
+            let is_limited = self.refuses_only_at_the_end();
+            return is_limited.then(|| Completed::rate_without_burst(&slices(points, work)));
+        };
+
         let later = PeriodStats::between(points, second.period.start_ms(), u64::MAX);
         Some(Completed::best_rate(&slices(later, work), true))
+    }
+
+    fn refuses_only_at_the_end(&self) -> bool {
+        let mut levels = self.below.iter().chain(self.above).rev();
+        levels.next().is_some_and(Level::has_refusals) && !levels.any(Level::has_refusals)
     }
 
     /// The levels that have passed until the load goes beyond that at `reached_ms`, but at least one.
@@ -348,8 +357,12 @@ impl<'a> EvaluatedRamp<'a> {
         means.last_chunk().is_some_and(|[a, b, c]| a < b && b < c && *c > 2.0 * usual)
     }
 
-    /// Whether the ramp has ended with clearly more errors than it began with.
+    /// Whether the ramp has ended with clearly more errors than it began with, or with its first refusals.
     fn has_rising_errors(&self) -> bool {
+        if self.refuses_only_at_the_end() {
+            return true;
+        }
+
         let plan = &self.result.plan;
         let last = || self.passed().next_back().map(|level| &level.period).into_iter();
         (0..).map(WorkflowIndex).take(plan.workflows.len()).any(|workflow| {

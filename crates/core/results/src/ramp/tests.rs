@@ -70,6 +70,21 @@ fn refused_requests_are_not_sustained_even_if_no_threshold_counts_them() {
 }
 
 #[test]
+fn a_burst_that_lasts_until_the_last_second_does_not_raise_the_limit() {
+    // With 145/s and a burst of 145, the last five seconds need 150 more requests than the rate allows.
+    let result = ramp_against(|second, planned| {
+        let failures = if second == 19 { 5 } else { 0 };
+        Served { failures, failure: "refused", ..Served::all(planned - failures) }
+    });
+
+    let ramp = limit_of(&result);
+
+    assert!((135.0..=150.0).contains(&ramp.holds.unwrap()), "{ramp:?}");
+    assert_eq!(ramp.ended, Some(RampEnd::Limit));
+    assert!(ramp.search_command.is_some());
+}
+
+#[test]
 fn errors_that_happen_at_any_load_do_not_lower_the_limit() {
     let result = ramp_against(|_, planned| Served {
         failures: planned / 5,

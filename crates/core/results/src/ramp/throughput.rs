@@ -18,6 +18,8 @@ use crate::period::PeriodStats;
 /// A busy target completes work at random times, so the best of many stretches is partly luck. Each
 /// stretch loses this many standard deviations, which favors the long ones.
 const LUCK_DEVIATIONS: f64 = 2.0;
+/// The burst of a rate limiter is assumed to hold the requests of at most this time.
+const BURST_SECONDS: f64 = 1.0;
 
 /// The work that was completed in a slice of time.
 #[derive(Debug, Clone, Copy)]
@@ -74,15 +76,29 @@ impl Completed {
         best
     }
 
+    /// The lowest rate with which a rate limiter can have let this work through, with the help of its burst.
+    pub(super) fn rate_without_burst(slices: &[Self]) -> f64 {
+        let mut last = Self { amount: 0.0, seconds: BURST_SECONDS };
+        let rates = slices.iter().rev().map(|slice| {
+            last =
+                Self { amount: last.amount + slice.amount, seconds: last.seconds + slice.seconds };
+            last.rate()
+        });
+        rates.fold(0.0, f64::max)
+    }
+
     /// The standard deviation of the rate of one slice, around a stretch. Half the squared difference
     /// of two neighbors estimates the variance without any trend.
     fn noise(slices: &[Self], first: usize, end: usize) -> f64 {
         const NEIGHBORS: usize = 4;
 
         let around = &slices[first.saturating_sub(NEIGHBORS)..slices.len().min(end + NEIGHBORS)];
-        // A collapse is not noise.
+        // A collapse is not noise, but a low slice between high ones is.
         let floor = Self::mean_rate(&slices[first..end]) / 2.0;
-        let pairs = around.windows(2).filter(|pair| pair.iter().all(|slice| slice.rate() >= floor));
+        let is_working = |slice: &Self| slice.rate() >= floor;
+        let start = around.iter().position(is_working).unwrap_or(0);
+        let end = around.iter().rposition(is_working).map_or(0, |last| last + 1);
+        let pairs = around[start..end].windows(2);
 
         let squares: Vec<f64> =
             pairs.map(|pair| (pair[1].rate() - pair[0].rate()).powi(2)).collect();
@@ -182,4 +198,21 @@ fn steps_of<'a>(
         .steps_and_parts()
         .filter(move |(step, _, _)| is_own(*step))
         .map(|(_, _, stats)| stats)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_peaks_of_a_queue_that_fills_and_drains_are_not_sustained() {
+        let rising = [14.0, 16.0, 18.0, 19.0, 20.0, 20.0];
+        let swinging = [11.0, 25.0, 6.0, 24.0, 10.0, 25.0, 8.0, 24.0, 11.0];
+        let slices =
+            rising.iter().chain(&swinging).map(|&amount| Completed { amount, seconds: 1.0 });
+
+        let best = Completed::best_rate(&slices.collect::<Vec<_>>(), true);
+
+        assert!((16.0..=20.0).contains(&best), "{best}");
+    }
 }
