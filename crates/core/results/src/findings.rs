@@ -152,14 +152,18 @@ pub(crate) fn outage_times(
 fn is_collapse(outage: &Outage, rises: &[Rise], curve: &LoadCurve<'_>) -> bool {
     let start_ms = outage.time_ms.start;
     let follows_rise = rises.iter().any(|rise| {
-        (outage.subject == Subject::All || rise.subject == outage.subject)
-            && rise.onset_ms.start < start_ms
-            && rise.end_ms() + COLLAPSE_MARGIN_MS >= start_ms
+        (outage.subject == Subject::All || rise.subject == outage.subject) && leads_to(rise, outage)
     });
     let has_recovered_under_load =
         outage.recovered_ms.is_some_and(|at| curve.at(at) >= curve.at(start_ms));
 
     outage.kind == OutageKind::Overload || (follows_rise && !has_recovered_under_load)
+}
+
+/// Whether a rise has lasted until an outage began.
+const fn leads_to(rise: &Rise, outage: &Outage) -> bool {
+    let start_ms = outage.time_ms.start;
+    rise.onset_ms.start < start_ms && rise.end_ms() + COLLAPSE_MARGIN_MS >= start_ms
 }
 
 /// Groups the outages of different steps that are one event. The first one dates the group.
@@ -181,14 +185,22 @@ fn simultaneous_outages(outages: &[Outage]) -> Vec<Vec<&Outage>> {
 /// Lets a rise of latency last through the overload that it led to. No request succeeded in that
 /// time, so the rise would otherwise seem to end where it was worst.
 fn extend_through_overload(rise: &mut Rise, outages: &[Outage]) {
-    if rise.is_of_failures() || rise.recovered_ms.is_some() {
+    if rise.is_of_failures() {
         return;
     }
 
     for outage in outages.iter().filter(|outage| outage.kind == OutageKind::Overload) {
-        if outage.subject == rise.subject && outage.time_ms.end > rise.end_ms() {
+        if outage.subject != rise.subject || outage.time_ms.end <= rise.end_ms() {
+            continue;
+        }
+
+        if rise.recovered_ms.is_none() {
             rise.kind = RiseKind::Lasting;
             rise.length_ms = outage.time_ms.end - rise.onset_ms.start;
+        } else if leads_to(rise, outage) && outage.recovered_ms.is_some() {
+            let end_ms = outage.affected_ms().end;
+            rise.recovered_ms = Some(end_ms);
+            rise.length_ms = end_ms - rise.onset_ms.start;
         }
     }
 }

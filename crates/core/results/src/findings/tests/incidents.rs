@@ -26,6 +26,21 @@ fn a_restart_is_an_outage_and_no_change_of_latency() {
 }
 
 #[test]
+fn a_spike_does_not_end_where_it_turns_into_an_overload() {
+    let found = findings(&responding(|second| match second {
+        10..14 => ("", 480 * (second - 9)),
+        14..17 => ("timeout", 2_000),
+        17 => ("", 900),
+        _ => ("", 60),
+    }));
+
+    let spike =
+        found.iter().find(|it| it.starts_with("Latency spiked at +00:10")).expect("a spike");
+    assert!(spike.contains("until +00:17"), "{found:?}");
+    assert!(found.iter().any(|it| it.starts_with("Overload at +00:14")), "{found:?}");
+}
+
+#[test]
 fn a_rate_limit_is_no_outage_and_no_change_of_latency() {
     let found = findings(&responding(|second| match second {
         7..12 => ("refused", 2),
