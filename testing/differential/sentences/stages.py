@@ -12,6 +12,9 @@ from .target import TIMEOUT_UNSEEN_SECONDS
 from .tolerances import EDGE_SECONDS, THROUGHPUT_FRACTION
 
 PERCENTILES = (50, 95, 99)
+# If half of the requests are fast and half are slow, a single request at an edge of the row decides the median.
+# So a percentile needs more positions of each edge than a count does, which only grows with the window.
+PERCENTILE_EDGE_STEPS = 6
 
 
 class StageRow:
@@ -33,18 +36,17 @@ class StageRow:
         }
         return [judge(kind, f"the stage from {self.start} to {self.end} s", check) for kind, check in checks.items()]
 
-    def windows(self) -> list[tuple[float, float]]:
-        """The times that the row may cover in the log."""
-        shifts = (-EDGE_SECONDS, 0, EDGE_SECONDS)
+    def windows(self, edge_steps: int = 1) -> list[tuple[float, float]]:
+        """The times that the row may cover in the log. Each edge moves to either side in `edge_steps` steps."""
+        shifts = [EDGE_SECONDS * step / edge_steps for step in range(-edge_steps, edge_steps + 1)]
         windows = [(max(0, self.start + early), self.end + late) for early in shifts for late in shifts]
         return [(start, end) for start, end in windows if start < end]
 
-    def selections(self) -> list[list[Entry]]:
+    def selections(self, edge_steps: int = 1) -> list[list[Entry]]:
         """The requests that the row may count. The last row also has those of the graceful stop."""
         log = self.evidence.log
-        every = [
-            log.arrivals(self.case.steps, start, math.inf if self.is_last else end) for start, end in self.windows()
-        ]
+        windows = self.windows(edge_steps)
+        every = [log.arrivals(self.case.steps, start, math.inf if self.is_last else end) for start, end in windows]
         return every + [[entry for entry in entries if entry.status != INTERRUPTED] for entries in every]
 
     def check_load(self) -> None:
@@ -107,8 +109,9 @@ class StageRow:
         if not self.row["latency_us"]["count"]:
             return
         noise = self.evidence.noise(self.start - EDGE_SECONDS, math.inf if self.is_last else self.end + EDGE_SECONDS)
+        selections = self.selections(PERCENTILE_EDGE_STEPS)
         for percent in PERCENTILES:
-            actual = [percentile(entries, percent) for entries in self.selections()]
+            actual = [percentile(entries, percent) for entries in selections]
             require_latency(f"p{percent}", self.row["latency_us"][f"p{percent}"] / 1e6, actual, noise)
 
 
