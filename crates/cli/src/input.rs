@@ -1,5 +1,6 @@
 //! Reading tests.
 
+pub(crate) mod against;
 mod basic_auth;
 pub(crate) mod drafts;
 pub(crate) mod importing;

@@ -134,6 +134,7 @@ fn run_settings(
         may_use_one_process: args.cores.is_none() && args.usage != LocustfileMode::Search,
         exit_code_of_failures: if allows_failures { 0 } else { EXIT_CODE_OF_FAILURES },
         has_coordinator: !is_detached,
+        has_two_builds: !args.against.is_empty(),
         lists_files: args.usage == LocustfileMode::Plan,
         seconds: duration.map(|duration| duration.as_secs_f64()),
         pace,

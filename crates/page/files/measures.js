@@ -6,6 +6,8 @@ import { amount, count, duration, share } from "./format.js";
 import { isCounted, peakRate } from "./model.js";
 import { ALL } from "./windows.js";
 
+export const OLD_BUILD_LINE = { tone: "ink", width: 1 };
+
 /** The error types that occurred, as steps of one color. Four can be told apart, so the fourth is all others. */
 function stacked(all, total) {
   const causes = all.map(({ name }, index) => ({ name, index })).filter(({ index }) => total.failed[index] > 0);
@@ -20,7 +22,7 @@ function stacked(all, total) {
 }
 
 /** `top(points)` is what the scale must reach, `parts` how many ticks divide it. */
-export function measuresOf({ plan, view, total, step, datacenter }) {
+export function measuresOf({ plan, view, total, step, datacenter, oldBuild }) {
   // The plan of all datacenters, also while one of them is silent.
   const planned = m => (step === ALL && datacenter === ALL ? m.load : m.planned),
     limit = step === ALL && total.failures > 0 && view.thresholds.find(t => t.figure === "failed" && t.step == null)?.limit,
@@ -28,6 +30,8 @@ export function measuresOf({ plan, view, total, step, datacenter }) {
     // Planned VUs are known only for the whole test, so they cannot be compared with the active VUs of a part.
     hasPlannedVus = plan.counts === "users" && !plan.isPartial && step === ALL && (datacenter === ALL || plan.datacenters.length === 1),
     dashed = { tone: "quiet", width: 1.25, dash: [4, 3] };
+  // Such a mark gets the figures of the old build.
+  const ofOldBuild = (name, value, dash) => (oldBuild ? [{ name, value, dash, ...OLD_BUILD_LINE, isOld: true }] : []);
   const allowed = {
     name: `${+(limit * 100).toFixed(3)} % threshold`,
     value: m => (m.sent / m.seconds) * limit,
@@ -47,6 +51,7 @@ export function measuresOf({ plan, view, total, step, datacenter }) {
         ...(isCounted(plan) ? [{ name: "planned", value: m => planned(m) / m.seconds, ...dashed }] : []),
         { name: "sent", value: m => m.throughput, tone: "data", width: 1.75 },
         { name: "responses", value: m => m.answered / m.seconds, tone: "data", alpha: 0.13 },
+        ...ofOldBuild("old build", m => m.throughput),
       ],
     },
     {
@@ -58,13 +63,15 @@ export function measuresOf({ plan, view, total, step, datacenter }) {
         { name: "p99", value: m => m.percentile(0.99), tone: "p99", width: 1.75, dash: [6, 2] },
         { name: "p95", value: m => m.percentile(0.95), tone: "p95", width: 2 },
         { name: "p50", value: m => m.percentile(0.5), tone: "p50", width: 2 },
+        ...ofOldBuild("old p95", m => m.percentile(0.95), [4, 2]),
+        ...ofOldBuild("old p50", m => m.percentile(0.5)),
       ],
     },
     {
       title: "Errors per second",
       height: 84, parts: 2, show: amount,
       top: most(m => Math.max(m.failures / m.seconds, limit ? allowed.value(m) : 0)),
-      marks: [...stacked(plan.causes, total).reverse(), ...(limit ? [allowed] : [])],
+      marks: [...stacked(plan.causes, total).reverse(), ...(limit ? [allowed] : []), ...ofOldBuild("old build", m => m.failures / m.seconds)],
     },
     {
       title: "VUs",
@@ -89,7 +96,7 @@ export function measuresOf({ plan, view, total, step, datacenter }) {
 }
 
 /** First the areas, then the lines. What is planned goes on into the future. */
-export function drawMarks(chart, marks, points, future = []) {
+export function drawMarks(chart, marks, points, future = [], oldPoints = []) {
   let low = () => 0;
   for (const mark of marks.filter(mark => mark.alpha).reverse()) {
     const base = low,
@@ -98,5 +105,5 @@ export function drawMarks(chart, marks, points, future = []) {
     low = high;
   }
   for (const mark of marks.filter(mark => mark.width))
-    chart.line(mark.name === "planned" ? [...points, ...future] : points, mark.value, mark);
+    chart.line(mark.name === "planned" ? [...points, ...future] : mark.isOld ? oldPoints : points, mark.value, mark);
 }

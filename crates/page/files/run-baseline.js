@@ -1,4 +1,4 @@
-// The comparison with a baseline that a result carries.
+// The comparison that a result carries: with a baseline, or with the old build of the same run.
 
 import { $, h, show } from "./dom.js";
 import { amount, duration, rate, share } from "./format.js";
@@ -7,10 +7,10 @@ import { coded, rowHead, table, unseen } from "./parts.js";
 
 /**
  * @typedef {{ name: string, unit: string, before: number, after: number, is_real: boolean, is_worse: boolean,
- *   is_uncertain?: boolean, is_suspect?: boolean }} Change
+ *   is_uncertain?: boolean, is_suspect?: boolean, interval?: { low: number, high: number } }} Change
  */
 /**
- * @typedef {{ headline: string, conditions: string[], changes: Change[],
+ * @typedef {{ headline: string, conditions: string[], changes: Change[], is_paired?: boolean,
  *   mismatches?: { text: string, is_accepted: boolean }[] }} Comparison
  */
 
@@ -20,16 +20,23 @@ function changeValue(unit, value) {
   return unit === "share" ? share(value) : unit === "/s" ? rate(value) : `${amount(value)} ${unit}`.trim();
 }
 
-/** @param {Change[]} changes */
-function changeTable(changes) {
+/** @param {Change} change */
+function intervalText({ before, after, interval }) {
+  const signed = (/** @type {number} */ fraction) => `${fraction < 0 ? "−" : "+"}${Math.abs(fraction * 100).toFixed(1)} %`;
+  return interval ? `${signed(after / before - 1)} (${signed(interval.low)} to ${signed(interval.high)})` : "";
+}
+
+/** @param {Change[]} changes @param {boolean} isPaired */
+function changeTable(changes, isPaired) {
   /** @param {Change} change */
   const verdictOf = ({ is_real: isReal, is_worse: isWorse, is_uncertain: isUncertain }) =>
     isReal ? h(isWorse ? "span.bad" : "span.data", isWorse ? "✗ worse" : "✓ better")
     : h("span.quiet", isUncertain ? "? inconclusive" : "no change");
   return changes.length > 0 && table([
     ["metric", "", (/** @type {Change} */ { name }) => rowHead(coded(name))],
-    ["baseline", "n", (/** @type {Change} */ { unit, before }) => changeValue(unit, before)],
-    ["this run", "n", (/** @type {Change} */ { unit, after }) => changeValue(unit, after)],
+    [isPaired ? "old build" : "baseline", "n", (/** @type {Change} */ { unit, before }) => changeValue(unit, before)],
+    [isPaired ? "new build" : "this run", "n", (/** @type {Change} */ { unit, after }) => changeValue(unit, after)],
+    ...(changes.some(({ interval }) => interval) ? [["change (90 % interval)", "n", intervalText]] : []),
     [unseen("verdict"), "", verdictOf],
   ], changes);
 }
@@ -39,15 +46,16 @@ export function drawBaseline({ view: { comparison: compared } }) {
   $("baseline-part")?.toggleAttribute("hidden", !compared);
   if (!compared) return;
   const { tone, word, text } = comparison(compared),
-    { changes, conditions, mismatches = [] } = compared,
-    isNotable = (/** @type {Change} */ change) => change.is_real || change.is_suspect,
+    { changes, conditions, mismatches = [], is_paired: isPaired = false } = compared,
+    isNotable = (/** @type {Change} */ change) => change.is_real || change.is_suspect || change.interval,
     others = changes.filter(change => !isNotable(change));
+  show("baseline-title", isPaired ? "Old build" : "Baseline");
   show("baseline",
     h("li", h("span", { class: tone }, word), coded(": " + text)),
     mismatches.map(({ text, is_accepted: isAccepted }) => h("li.ours", "! ", coded(text), isAccepted && " (accepted)")),
     conditions.map(text => h("li.quiet", coded(text))));
-  show("baseline-changes", changeTable(changes.filter(isNotable)));
+  show("baseline-changes", changeTable(changes.filter(isNotable), isPaired));
   $("baseline-more")?.toggleAttribute("hidden", !others.length);
   show("baseline-more-say", others.length < changes.length ? `${others.length} more metrics` : `All ${others.length} metrics`);
-  show("baseline-others", changeTable(others));
+  show("baseline-others", changeTable(others, isPaired));
 }

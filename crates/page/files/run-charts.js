@@ -13,6 +13,12 @@ import { ALL, Figures } from "./windows.js";
 
 const DASHED = [3, 2];
 
+/** The scale that has all latencies of some builds. */
+function latencyRange(builds) {
+  if (!builds.length) return [1, 1000];
+  return logRange(Math.min(...builds.map(m => m.percentile(0.0001))), Math.max(...builds.map(m => m.longest)) * 1.2);
+}
+
 export class RunCharts {
   constructor(run) {
     this.run = run;
@@ -38,15 +44,16 @@ export class RunCharts {
 
   /** Takes in what is new, then has all drawn again. */
   update() {
-    const { span, windows, total, step, datacenter } = this.run,
+    const { span, windows, oldBuild, total, step, datacenter } = this.run,
       size = roundTime(span, 600); // More points would hardly be seen, and take long to draw.
     this.points = windows.parts(span[0] - size, span[1] + size, size, step, datacenter);
+    this.oldPoints = oldBuild?.parts(span[0] - size, span[1] + size, size, step, datacenter) ?? [];
     this.byLoad = this.run.byLoad(step, datacenter);
     this.limit = limitMark(this.run.plan, this.run.view, knee(this.byLoad));
     this.measures = measuresOf(this.run);
     this.ranges = this.measures.map(({ isLog, top }) => {
-      if (isLog) return total.longest ? logRange(total.percentile(0.0001), total.longest * 1.2) : [1, 1000];
-      return [0, roundUp(top([...this.points, ...this.byLoad])) * 1.04];
+      if (isLog) return latencyRange([total, oldBuild?.merge(0, oldBuild.end)].filter(build => build?.longest));
+      return [0, roundUp(top([...this.points, ...this.oldPoints, ...this.byLoad])) * 1.04];
     });
     this.rows.redraw();
     this.read();
@@ -85,7 +92,7 @@ export class RunCharts {
 
   #drawTime(c, row) {
     const { isLog, marks } = this.measures[row];
-    drawMarks(c, marks, this.points, this.#future());
+    drawMarks(c, marks, this.points, this.#future(), this.oldPoints);
     this.#drawGaps(c, row);
     if (isLog) this.#drawLimit(c);
     for (const { at, fault } of this.run.events)
@@ -132,7 +139,7 @@ export class RunCharts {
     const point = this.points.findLast(point => point.requests && point.x < this.run.shown[1]),
       names = [];
     if (!point) return;
-    for (const { name, value } of marks.filter(mark => mark.tone)) {
+    for (const { name, value } of marks.filter(mark => mark.tone && !mark.isOld)) {
       const y = c.y(value(point)),
         last = names.at(-1);
       if (last && y - last.y < 13) last.name += ", " + name;
@@ -152,14 +159,16 @@ export class RunCharts {
       isLive = !point && !range && !isOver(view),
       last = windows.list.at(-1),
       second = point ? point.from : last.end;
-    const figures = point || windows.merge(...(isLive ? [last.at, last.end] : shown), step, datacenter);
+    const time = point ? [point.from, point.to] : isLive ? [last.at, last.end] : shown,
+      figures = point || windows.merge(...time, step, datacenter),
+      oldFigures = run.oldBuild?.merge(...time, step, datacenter);
     show("when",
       h("b", point ? moment(second) : isLive ? "Last second" : range ? "Selected range" : "Whole run"), h("br"),
       h("span.quiet", point || isLive ? clock(plan.started + second * 1000) + " UTC" : view.warmup && shown[0] < view.warmup[1] && "including the warm-up"));
     $("when").ariaLive = point ? "polite" : "off"; // Read aloud what the cursor finds, but not each second.
     rows.margins.forEach((margin, row) => {
       const { title, marks, show: shown } = this.measures[row];
-      show(margin, keys(title, marks, mark => (mark.show ?? shown)(mark.value(figures))));
+      show(margin, keys(title, marks, mark => (mark.show ?? shown)(mark.value(mark.isOld ? oldFigures : figures))));
     });
     rows.loadCursor.show(point ? point.load / point.seconds : null);
     this.onRead?.();

@@ -4,6 +4,7 @@
 import { Chart, GUTTER } from "./chart.js";
 import { $ } from "./dom.js";
 import { amount, count, duration, moment, timeOrigin } from "./format.js";
+import { OLD_BUILD_LINE } from "./measures.js";
 import { isCounted } from "./model.js";
 import { logRange, logTicks, momentTicks, roundTime, roundUp } from "./scale.js";
 import { shadeWarmup } from "./warmup.js";
@@ -20,6 +21,7 @@ import { ALL } from "./windows.js";
  * @property {(point: OverviewPoint) => number} [planned]
  * @property {string} [figure] The subject of a threshold that is drawn into the row.
  * @property {boolean} [isLog]
+ * @property {boolean} [isShared] Both builds of a run have the same values.
  * @property {number} [least] The top of the scale, if no value is higher.
  */
 /**
@@ -28,6 +30,7 @@ import { ALL } from "./windows.js";
  * @property {{ warmup?: [number, number], ramp?: { ended?: string, reached_ms?: number },
  *   thresholds: { figure: string, step: number | null, limit: number | null, during?: number[] }[] }} view
  * @property {Windows} windows
+ * @property {Windows | null} oldBuild
  * @property {number} end
  */
 
@@ -41,7 +44,7 @@ function overviewRows(plan) {
   const planned = plan.isPartial ? undefined : (/** @type {OverviewPoint} */ point) => point.load / point.seconds;
 
   /** @type {OverviewRow} */
-  const users = { title: "VUs", tone: "data", value: point => point.users, label: count, planned };
+  const users = { title: "VUs", tone: "data", value: point => point.users, label: count, planned, isShared: true };
   /** @type {OverviewRow} */
   const requests = { title: "Requests per second", tone: "data", value: point => point.throughput, label: amount };
   return [
@@ -58,6 +61,8 @@ function overviewRows(plan) {
 export class OverviewChart {
   /** @type {OverviewPoint[]} */
   #points = [];
+  /** @type {OverviewPoint[]} */
+  #oldPoints = [];
 
   /** @param {OverviewRun} run */
   constructor(run) {
@@ -78,14 +83,17 @@ export class OverviewChart {
   }
 
   update() {
-    const { windows, end } = this.run;
-    this.#points = windows.parts(0, end, roundTime([0, end], OVERVIEW_POINTS_MAX), ALL, ALL);
+    const { windows, oldBuild, end } = this.run;
+    const size = roundTime([0, end], OVERVIEW_POINTS_MAX);
+    this.#points = windows.parts(0, end, size, ALL, ALL);
+    this.#oldPoints = oldBuild?.parts(0, end, size, ALL, ALL) ?? [];
     for (const chart of this.charts) chart.redraw();
   }
 
   /** @param {OverviewRow} row @returns {[number, number]} */
   #range({ value, planned, isLog, least = 1 }) {
-    const values = this.#points.flatMap(point => [value(point) ?? 0, planned?.(point) ?? 0]).filter(number => number > 0);
+    const points = [...this.#points, ...this.#oldPoints];
+    const values = points.flatMap(point => [value(point) ?? 0, planned?.(point) ?? 0]).filter(number => number > 0);
     if (!isLog) return [0, roundUp(Math.max(least, ...values))];
     if (!values.length) return [1, 1000];
 
@@ -103,7 +111,9 @@ export class OverviewChart {
 
     shadeWarmup(chart, view);
     chart.text(title, 0, ROW_TITLE_HEIGHT / 2, { tone: "ink", weight: 600 });
-    const legend = threshold ? "threshold " + label(threshold) : planned && "dashed: planned";
+    const hasOldBuild = this.#oldPoints.length > 0 && !row.isShared;
+    const lines = [hasOldBuild && "thin: old build", planned && "dashed: planned"].filter(Boolean).join(", ");
+    const legend = threshold ? "threshold " + label(threshold) : lines;
     if (legend) chart.text(legend, chart.width, ROW_TITLE_HEIGHT / 2, { tone: threshold ? "bad" : "quiet", align: "right" });
     chart.across(low, { tone: "rule" });
     chart.grid(isLog ? sparseTicks(logTicks([low, high]), chart) : [high], label);
@@ -111,6 +121,7 @@ export class OverviewChart {
     chart.inside(() => {
       if (!isLog) chart.area(this.#points, () => 0, value, { tone, alpha: 0.13 });
       if (planned) chart.line(this.#points, planned, { tone: "quiet", width: 1.25, dash: [4, 3] });
+      if (hasOldBuild) chart.line(this.#oldPoints, value, OLD_BUILD_LINE);
       chart.line(this.#points, value, { tone, width: 1.75 });
       if (threshold && threshold > low && threshold <= high) chart.across(threshold, { tone: "bad", dash: [2, 3] });
     });

@@ -36,6 +36,7 @@ class Run {
   constructor(plan, redraw) {
     const named = (list, name) => list.findIndex(item => item.name === name);
     Object.assign(this, { plan, redraw, windows: new Windows(plan), peak: peakRate(plan) });
+    this.oldBuild = plan.isPaired ? new Windows(plan) : null;
     this.step = named(plan.steps, query.get("step"));
     this.datacenter = named(plan.datacenters, query.get("datacenter"));
     this.range = query.has("from") ? [+query.get("from"), +query.get("to")] : null;
@@ -43,6 +44,7 @@ class Run {
   take(kind, data) {
     if (kind === "window") {
       this.windows.add(data);
+      this.oldBuild?.add({ ...data, cells: data.oldBuild });
       this.peakVus = Math.max(this.peakVus, data.users.reduce((sum, vus) => sum + vus, 0));
     }
     if (kind === "view") {

@@ -25,6 +25,7 @@ export class Shaper {
       steps: d.steps.map(({ name, workflow, requests }) => ({ name, workflow, each: requests })),
       causes: d.outcomes.map(name => ({ name, isAnswered: !UNANSWERED.includes(name) })),
       isPartial: d.workflows.some(workflow => workflow.is_unpredictable), // The planned load lacks a workflow.
+      isPaired: d.is_paired ?? false,
       buckets: BUCKETS,
       facts: [["Job", id], ["Seed", String(seed)], ...Object.entries(labels), again(repeat)],
     };
@@ -97,6 +98,7 @@ export class Shaper {
       busy: each(place => place.busy_share),
       lag: each(place => place.lag_ms),
       cells: d.cells.map(cell),
+      oldBuild: d.old_build?.map(cell) ?? [],
     }]];
   }
 

@@ -129,7 +129,9 @@ impl<'a> Ending<'a> {
 
     /// A run whose comparison has failed does not pass.
     async fn compare(&self, result: &mut JobResult) -> Result<BaselineOutcome, Failure> {
-        let Some(baseline) = &self.baseline else { return Ok(BaselineOutcome::default()) };
+        let Some(baseline) = &self.baseline else {
+            return Ok(BaselineOutcome::of_builds(result, self.is_stdout_taken()));
+        };
 
         baseline.evaluate(result, self.history).await.inspect_err(|failure| {
             let reason = format!("the run could not be compared with a baseline: {failure}");
@@ -137,6 +139,10 @@ impl<'a> Ending<'a> {
                 .summary
                 .add_client_verdict(ClientVerdict::NotCompared { reason, is_alarming: false });
         })
+    }
+
+    fn is_stdout_taken(&self) -> bool {
+        self.viewing.is_stdout_taken || self.outs.iter().any(Out::is_stdout)
     }
 
     fn write_and_show(&self, result: &JobResult) -> Result<(), Failure> {

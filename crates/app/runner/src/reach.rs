@@ -63,6 +63,25 @@ pub async fn check(
     registry: Registry,
     from: Checker,
 ) -> Result<(), Failure> {
+    check_build(plan, secrets, registry, from).await?;
+
+    // Without the old build, the run could only end as inconclusive.
+    if let Some(pairing) = plan.pairing()
+        && let Err(failure) =
+            check_build(&pairing.plan, &secrets.of_old_build(), registry, from).await
+    {
+        let message = format!("the old build cannot be compared: {failure}");
+        return Err(Failure::new(Exit::Inconclusive, message));
+    }
+    Ok(())
+}
+
+async fn check_build(
+    plan: &Plan,
+    secrets: &Secrets,
+    registry: Registry,
+    from: Checker,
+) -> Result<(), Failure> {
     let Some((request, url)) = target(plan) else {
         return Ok(());
     };

@@ -182,6 +182,10 @@ impl<P: Platform> TemporaryCluster<P> {
                     let message = format!("from a worker in {datacenter}, {}", output.trim_end());
                     return Err(Failure::new(Exit::NoResponse, message));
                 }
+                Ok((code, output)) if code == i32::from(Exit::Inconclusive.code()) => {
+                    let message = format!("from a worker in {datacenter}, {}", output.trim_end());
+                    return Err(Failure::new(Exit::Inconclusive, message));
+                }
                 Ok((code, _)) => format!("exit code {code}"),
                 Err(error) => error.to_string(),
             };

@@ -15,6 +15,6 @@ pub(crate) async fn reach() -> Result<Exit, Failure> {
         .await
     {
         Ok(()) => Ok(Exit::Passed),
-        Err(failure) => print(&failure.to_string()).map(|()| Exit::NoResponse),
+        Err(failure) => print(&failure.to_string()).map(|()| failure.exit()),
     }
 }

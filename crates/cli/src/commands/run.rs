@@ -46,7 +46,7 @@ pub(crate) struct RunArgs {
     #[command(flatten)]
     pub(crate) load: LoadArgs,
     /// Run each workflow once and show every request, response, check and variable
-    #[arg(long, alias = "http-debug", conflicts_with = "on")]
+    #[arg(long, alias = "http-debug", conflicts_with_all = ["on", "against"])]
     pub(crate) debug: bool,
     /// With --debug, show only this step
     #[arg(long, value_name = "NAME", requires = "debug")]
@@ -67,6 +67,7 @@ pub(crate) struct RunArgs {
 pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
     // This refuses a comparison only for `--smoke`, which sends too few requests for one.
     refuse_comparison(&args.load, &args.outputs)?;
+    args.outputs.move_terms_to(&mut args.load)?;
     // In a local run, a script's VUs get all environment variables, not only those that are named.
     args.load.script.behavior.is_local = args.platform.on.is_none();
     // `Attended` means that this command stays with a locustfile's test until it ends.

@@ -59,6 +59,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
             "no-thresholds",
             "warmup",
             "max-missing",
+            "against",
             "baseline",
             "baseline-runs",
             "tolerance",

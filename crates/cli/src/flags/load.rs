@@ -3,14 +3,17 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use hyperscale_plan::ComparisonTerms;
+
 use crate::flags::adjust::AdjustArgs;
 use crate::flags::given::GivenFlags;
 use crate::flags::locust::{LocustfileArgs, LocustfileMode};
 use crate::flags::observe::ObserveArgs;
 use crate::flags::values;
+use crate::input::against::Against;
 
 /// The load of a test. For a file, these flags override its values.
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct LoadArgs {
     /// Number of VUs (virtual users); also -u [default: 10, or as in the file]
     #[arg(long, short = 'c', short_alias = 'u', aliases = ["users", "connections", "concurrency"],
@@ -82,6 +85,16 @@ pub(crate) struct LoadArgs {
     /// [default: none, or as in the file]
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     pub(crate) warmup: Option<std::time::Duration>,
+    /// Send the same load to an old build at the same time, and exit with 99 if the new one is worse.
+    /// A URL replaces the target of the test, and NAME=VALUE one of its variables; repeatable
+    #[arg(long, value_name = "URL|NAME=VALUE", value_parser = Against::parse, conflicts_with = "smoke")]
+    pub(crate) against: Vec<Against>,
+    /// The flags for the comparison with that build.
+    #[arg(skip)]
+    pub(crate) comparison: ComparisonTerms,
+    /// Environment variables for a YAML test, which override those of this process.
+    #[arg(skip)]
+    pub(crate) variables: Vec<(String, String)>,
     #[arg(skip)]
     pub(crate) purpose: hyperscale_loader::Purpose,
     #[command(flatten)]

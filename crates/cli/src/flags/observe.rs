@@ -9,7 +9,7 @@ use hyperscale_yaml::Compiled;
 use percent_encoding::percent_decode_str;
 
 /// The key `observe` of test files, for scripts and URLs too.
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct ObserveArgs {
     /// Send a traceparent header with each HTTP request. The report lists the trace IDs of the
     /// slowest requests

@@ -3,13 +3,14 @@
 use std::path::PathBuf;
 
 use clap::builder::FalseyValueParser;
-use hyperscale_plan::Plan;
+use hyperscale_plan::{ComparisonTerms, Plan};
 use hyperscale_results::compare::{MismatchKind, Tolerance};
 use hyperscale_runner::exit::Failure;
 use hyperscale_runner::frontend::{ProgressStyle, ViewOptions};
 use hyperscale_runner::outputs::baseline::{Baseline, BaselineOptions};
 
 use crate::console::style::disables_colors;
+use crate::flags::load::LoadArgs;
 use crate::flags::values::ValueError;
 
 /// Flags for results.
@@ -33,8 +34,8 @@ pub(crate) struct OutputArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(3..=30))]
     pub(crate) baseline_runs: Option<u8>,
     /// Allowed increase in latency over the baseline: 10%, 10ms, or 10%,10ms for the larger of the
-    /// two. This turns on --baseline, and an inconclusive comparison exits with 115 [default: 5% to
-    /// 10%, depending on the noise]
+    /// two. This turns on --baseline unless --against is given, and an inconclusive comparison exits
+    /// with 115 [default: 5% to 10%, depending on the noise; 10% with --against]
     #[arg(long, value_name = "SHARE")]
     pub(crate) tolerance: Option<Tolerance>,
     #[command(flatten)]
@@ -57,7 +58,7 @@ pub(crate) struct AcceptArgs {
 }
 
 fn mismatch_kind(text: &str) -> Result<MismatchKind, ValueError> {
-    [MismatchKind::Steps, MismatchKind::Load]
+    MismatchKind::ALL
         .into_iter()
         .find(|kind| kind.as_str() == text.trim())
         .ok_or(ValueError::Expected("steps or load"))
@@ -70,6 +71,25 @@ impl OutputArgs {
             || self.baseline_runs.is_some()
             || self.tolerance.is_some()
             || !self.accept.accept.is_empty()
+    }
+
+    /// Passes `--tolerance` and `--accept` to a run with two builds, which needs no baseline.
+    pub(crate) fn move_terms_to(&mut self, load: &mut LoadArgs) -> Result<(), Failure> {
+        if load.against.is_empty() {
+            return Ok(());
+        }
+        if self.baseline.is_some() || self.baseline_runs.is_some() {
+            return Err(Failure::invalid(
+                "--against and --baseline exclude each other; use either",
+            ));
+        }
+
+        let ComparisonTerms { tolerance, accepted } = &mut load.comparison;
+        if let Some(given) = self.tolerance.take() {
+            *tolerance = Some(given.to_string());
+        }
+        accepted.extend(self.accept.accept.drain(..).map(|kind| kind.as_str().to_owned()));
+        Ok(())
     }
 
     /// The files and folders of `--baseline`.

@@ -26,6 +26,7 @@ use self::settings::{TestKind, setting_overrides};
 pub(crate) use self::test_file::{TestFile, is_test_run};
 use crate::flags::load::LoadArgs;
 use crate::flags::locust::LocustfileArgs;
+use crate::input::against;
 use crate::input::request_aliases::alias_warning;
 use crate::input::smoke::reduce_to_smoke_run;
 use crate::k6;
@@ -61,6 +62,17 @@ pub(crate) fn compile_text(text: &str, name: &str, directory: &Path) -> Result<C
 /// Compiles the URL or file that a command names, and applies the flags that all kinds of tests
 /// share.
 pub(crate) fn load_test(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
+    let mut test = if args.against.is_empty() {
+        compile_build(source, args)?
+    } else {
+        against::compile_builds(source, args, compile_build)?
+    };
+    args.given.record(&mut test.compiled, Some(source));
+    Ok(test)
+}
+
+/// Compiles a test for one build of its target.
+fn compile_build(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
     if args.locust != LocustfileArgs::default() && !is_locustfile(source) {
         let message = "--host and --spawn-rate are for locustfiles; other tests have \
                        --set target=URL, and --stage 30s:20 for a ramp; to name the machines \
@@ -84,7 +96,6 @@ pub(crate) fn load_test(source: &str, args: &LoadArgs) -> Result<Test, Failure> 
     }
     name_partial_run(&mut test.compiled.plan, args);
     record_late_changes(&mut test.compiled.plan, args);
-    args.given.record(&mut test.compiled, Some(source));
     Ok(test)
 }
 

@@ -224,6 +224,7 @@ fn run_settings(
         has_coordinator: true,
         // The number of processes is not reduced for a file that needs a single one.
         may_use_one_process: false,
+        has_two_builds: false,
         // This affects only local tests. For a cluster, the files to upload are always listed.
         lists_files: false,
         seconds: None,

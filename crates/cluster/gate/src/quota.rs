@@ -56,6 +56,7 @@ impl Quota {
         plan: &Plan,
         share: impl Fn(usize) -> f64,
     ) -> Result<(), QuotaError> {
+        let share = |index| share(index) * f64::from(plan.build_count());
         let loads = || plan.workflows.iter().map(|workflow| &workflow.load).enumerate();
         let vus: f64 =
             loads().map(|(index, load)| f64::from(load.vus_max()) * share(index).max(0.0)).sum();

@@ -123,7 +123,7 @@ pub(crate) fn combine_ends(
     }
 
     // Published values are joined in the order in which the datacenters ended the workflow.
-    let publish = plan.workflow(workflow)?.publish.iter();
+    let publish = plan.all_published(plan.workflow(workflow)?).into_iter();
     let mut layers: Vec<&End<'_>> = ends.iter().collect();
     layers.sort_by_key(|end| end.at);
     let published: BTreeMap<String, Value> = publish

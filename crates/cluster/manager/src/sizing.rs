@@ -73,10 +73,15 @@ pub(crate) fn limit_before_commands(plan: &Plan, slice: &Slice) -> Option<u32> {
 }
 
 /// Sizes a slice of a workflow in a datacenter that has `free` free cores.
-pub(crate) fn cores_at_start(workflow: &Workflow, slice: &Slice, free: u32) -> InitialCores {
+pub(crate) fn cores_at_start(
+    plan: &Plan,
+    workflow: &Workflow,
+    slice: &Slice,
+    free: u32,
+) -> InitialCores {
     let estimate = CoreEstimate::of(workflow, slice);
-    let least = estimate.least.div_ceil(WHOLE_CORE);
-    let most = estimate.most.div_ceil(WHOLE_CORE);
+    let least = estimate.least.saturating_mul(plan.build_count()).div_ceil(WHOLE_CORE);
+    let most = estimate.most.saturating_mul(plan.build_count()).div_ceil(WHOLE_CORE);
 
     let cores = match workflow.cores {
         Some(requested) => InitialCores { needed: requested, wanted: requested },
@@ -97,7 +102,8 @@ pub(crate) fn portion(workflow: &Workflow, slice: &Slice) -> u32 {
     CoreEstimate::of(workflow, slice).least.max(PORTION_MIN)
 }
 
-/// Whether a part may share a core with other jobs. One that requests cores or workers never does.
+/// Whether a part may share a core with other jobs. One that requests cores or workers never does,
+/// and neither does one that compares two builds.
 pub(crate) fn is_small(plan: &Plan, slice: &Slice) -> bool {
     let estimate = plan
         .workflows
@@ -109,7 +115,10 @@ pub(crate) fn is_small(plan: &Plan, slice: &Slice) -> bool {
         || plan.workflows.iter().any(|workflow| workflow.cores.is_some());
 
     // The plan of a job that needs a director says little about its peak.
-    estimate <= SMALL_MAX && !has_explicit_size && !plan.policies().needs_director
+    estimate <= SMALL_MAX
+        && !has_explicit_size
+        && !plan.policies().needs_director
+        && plan.pairing().is_none()
 }
 
 /// A running attempt whose cores are near their limit.

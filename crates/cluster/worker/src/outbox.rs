@@ -14,7 +14,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use hyperscale_metrics::{Delta, LoadCounts, SparseHistogram, Stats, Values, WindowStats};
+use hyperscale_metrics::{
+    Delta, LoadCounts, OldBuildStats, SparseHistogram, Stats, Values, WindowStats,
+};
 use hyperscale_model::{AttemptId, DeltaSeq, Time};
 
 /// Metrics with more histogram buckets than this are split into several deltas, each far below the
@@ -226,7 +228,8 @@ fn window_buckets(window: &WindowStats) -> usize {
 }
 
 fn stats_buckets(stats: &Stats<SparseHistogram>) -> usize {
-    let mut total = stats.lag.buckets().len() + stats.checks.len();
+    let old_build = stats.old_build.as_ref().map_or(0, |old| stats_buckets(&old.stats));
+    let mut total = stats.lag.buckets().len() + stats.checks.len() + old_build;
 
     let steps = stats.steps.iter().map(|(_, step)| step);
     let parts = stats.parts.iter().map(|(_, part)| part);
@@ -258,7 +261,10 @@ fn split_off_half<T>(list: &mut Vec<T>) -> Vec<T> {
 
 /// Removes half of the steps, parts, and series, and returns them.
 fn split_off_stats(stats: &mut Stats<SparseHistogram>) -> Stats<SparseHistogram> {
+    let old_half = stats.old_build.as_mut().map(|old| split_off_stats(&mut old.stats));
+    let old_half = old_half.filter(|half| *half != Stats::default());
     Stats {
+        old_build: old_half.map(|stats| Box::new(OldBuildStats { stats, abort: None })),
         steps: split_off_half(&mut stats.steps),
         parts: split_off_half(&mut stats.parts),
         series: split_off_half(&mut stats.series),

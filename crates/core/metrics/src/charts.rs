@@ -152,6 +152,9 @@ pub struct ChartPoint {
     /// Steps, in the order of their indices.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cells: Vec<ChartCell>,
+    /// The steps of the old build, if the job compares two builds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub old_build: Vec<ChartCell>,
     /// Datacenters, in the job's order.
     pub sources: Vec<ChartSource>,
     /// See [`Self::changed`].
@@ -215,7 +218,13 @@ impl ChartPoint {
         busiest_core: u16,
     ) {
         for (step, part, step_stats) in stats.steps_and_parts() {
-            self.cell(step, part, datacenter).count(step_stats);
+            cell(&mut self.cells, step, part, datacenter).count(step_stats);
+        }
+        let of_old_build = stats.old_build.iter().flat_map(|old| old.stats.steps_and_parts());
+        for (step, part, step_stats) in of_old_build {
+            let cell = cell(&mut self.old_build, step, part, datacenter);
+            cell.count(step_stats);
+            *cell.sent.get_or_insert(0) += step_stats.started;
         }
 
         let source = self.source(datacenter);
@@ -232,25 +241,6 @@ impl ChartPoint {
         Duration::from_millis(self.changed_ms)
     }
 
-    /// Finds or inserts the cell of a step, or of a part of it, in a datacenter.
-    fn cell(
-        &mut self,
-        step: StepIndex,
-        part: Option<&str>,
-        datacenter: PartIndex,
-    ) -> &mut ChartCell {
-        let wanted = (step, part, datacenter);
-        let found = self.cells.binary_search_by(|cell| {
-            (cell.step, cell.part.as_deref(), cell.datacenter).cmp(&wanted)
-        });
-
-        let at = found.unwrap_or_else(|at| {
-            self.cells.insert(at, ChartCell::empty(step, part, datacenter));
-            at
-        });
-        &mut self.cells[at]
-    }
-
     /// Finds or inserts the worker metrics of a datacenter.
     fn source(&mut self, datacenter: PartIndex) -> &mut ChartSource {
         let found = self.sources.binary_search_by_key(&datacenter, |source| source.datacenter);
@@ -259,6 +249,36 @@ impl ChartPoint {
             at
         });
         &mut self.sources[at]
+    }
+}
+
+/// Finds or inserts the cell of a step, or of a part of it, in a datacenter.
+fn cell<'a>(
+    cells: &'a mut Vec<ChartCell>,
+    step: StepIndex,
+    part: Option<&str>,
+    datacenter: PartIndex,
+) -> &'a mut ChartCell {
+    let wanted = (step, part, datacenter);
+    let found = cells
+        .binary_search_by(|cell| (cell.step, cell.part.as_deref(), cell.datacenter).cmp(&wanted));
+
+    let at = found.unwrap_or_else(|at| {
+        cells.insert(at, ChartCell::empty(step, part, datacenter));
+        at
+    });
+    &mut cells[at]
+}
+
+fn join_cells(cells: &mut Vec<ChartCell>, others: &[ChartCell]) {
+    for other in others {
+        let merged = cell(cells, other.step, other.part.as_deref(), other.datacenter);
+        *merged.sent.get_or_insert(0) += other.sent.unwrap_or_else(|| other.outcomes.total());
+        merged.outcomes += &other.outcomes;
+        merged.latency.merge(&other.latency);
+        merged.time += other.time;
+        merged.one_way += other.one_way;
+        merged.longest = merged.longest.max(other.longest);
     }
 }
 
@@ -277,22 +297,15 @@ impl IntervalData for ChartPoint {
         let reports_starts = batch.deltas.iter().any(|delta| delta.load.is_some());
         for (step, part, stats) in batch.stats.steps_and_parts() {
             let sent = if reports_starts { stats.started } else { stats.outcomes.total() };
-            *self.cell(step, part, datacenter).sent.get_or_insert(0) += sent;
+            *cell(&mut self.cells, step, part, datacenter).sent.get_or_insert(0) += sent;
         }
     }
 
     fn join(&mut self, other: &Self) {
         self.changed_ms = self.changed_ms.max(other.changed_ms);
 
-        for cell in &other.cells {
-            let merged = self.cell(cell.step, cell.part.as_deref(), cell.datacenter);
-            *merged.sent.get_or_insert(0) += cell.sent.unwrap_or_else(|| cell.outcomes.total());
-            merged.outcomes += &cell.outcomes;
-            merged.latency.merge(&cell.latency);
-            merged.time += cell.time;
-            merged.one_way += cell.one_way;
-            merged.longest = merged.longest.max(cell.longest);
-        }
+        join_cells(&mut self.cells, &other.cells);
+        join_cells(&mut self.old_build, &other.old_build);
 
         for source in &other.sources {
             let merged = self.source(source.datacenter);
@@ -309,7 +322,7 @@ impl IntervalData for ChartPoint {
         const PER_ENTRY: usize = 120;
         const PER_BUCKET: usize = 6;
 
-        let cells = self.cells.iter().map(|cell| {
+        let cells = self.cells.iter().chain(&self.old_build).map(|cell| {
             let name = cell.part.as_deref().map_or(0, str::len);
             PER_ENTRY + name + PER_BUCKET * cell.latency.buckets().len()
         });

@@ -387,6 +387,22 @@ impl Histogram {
         self.sum
     }
 
+    /// The geometric mean of the positive values, exact to the bucket; `None` if there are none.
+    #[must_use]
+    #[expect(clippy::cast_precision_loss, reason = "a mean needs no 64 bits")]
+    pub fn geometric_mean(&self) -> Option<f64> {
+        let mut logarithms = 0.0;
+        let mut positive = 0;
+        for (bucket, count) in self.buckets() {
+            let value = self.bucket_value(bucket).get();
+            if value > 0.0 {
+                logarithms += value.ln() * count as f64;
+                positive += count;
+            }
+        }
+        (positive > 0).then(|| (logarithms / positive as f64).exp())
+    }
+
     /// The standard deviation, exact to the bucket.
     #[expect(clippy::cast_precision_loss, reason = "a deviation needs no 64 bits")]
     fn deviation(&self) -> f64 {

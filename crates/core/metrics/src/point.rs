@@ -155,6 +155,9 @@ fn coarsen_stats(stats: &mut Stats<SparseHistogram>) {
             histogram.coarsen(LATENCY_BITS_DROPPED);
         }
     }
+    if let Some(old_build) = &mut stats.old_build {
+        coarsen_stats(&mut old_build.stats);
+    }
 }
 
 fn bytes_of_stats(stats: &Stats<SparseHistogram>) -> usize {
@@ -170,7 +173,8 @@ fn bytes_of_stats(stats: &Stats<SparseHistogram>) -> usize {
     });
 
     let rest = BYTES_PER_CHECK * stats.checks.len() + BYTES_PER_BUCKET * stats.lag.buckets().len();
-    steps.chain(parts).chain(series).sum::<usize>() + rest
+    let old_build = stats.old_build.iter().map(|old_build| bytes_of_stats(&old_build.stats));
+    steps.chain(parts).chain(series).chain(old_build).sum::<usize>() + rest
 }
 
 fn bytes_of_step(step: &StepStats<SparseHistogram>) -> usize {

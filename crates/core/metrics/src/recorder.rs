@@ -535,6 +535,7 @@ impl Recorder {
             iterations: std::mem::take(&mut self.iterations),
             iterations_cut: std::mem::take(&mut self.iterations_cut),
             iterations_idle: std::mem::take(&mut self.iterations_idle),
+            old_build: None,
             dropped: std::mem::take(&mut self.dropped),
             dropped_late: std::mem::take(&mut self.dropped_late),
             connections: std::mem::take(&mut self.connections),

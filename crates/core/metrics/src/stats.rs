@@ -96,7 +96,8 @@ pub struct StepStats<H> {
     pub latency: H,
     /// From the actual start to the end, for the same requests.
     pub service_time: H,
-    /// The subset of `latency` that belongs to failed requests. Older workers do not report it.
+    /// The subset of `latency` that belongs to failed requests, or to interrupted ones that were not
+    /// overdue. Older workers do not report it.
     #[serde(default = "Option::default", skip_serializing_if = "Option::is_none")]
     pub failed_latency: Option<Box<H>>,
     /// From the actual start to the first byte.
@@ -161,6 +162,27 @@ pub struct Stats<H> {
     /// Values that are missing from the series because iterations did not finish.
     #[serde(default = "Unfinished::none", skip_serializing_if = "Unfinished::is_empty")]
     pub unfinished: Unfinished<H>,
+    /// If the job compares two builds, the metrics of the old one. No other field includes them.
+    #[serde(default = "Option::default", skip_serializing_if = "Option::is_none")]
+    pub old_build: Option<Box<OldBuildStats>>,
+}
+
+/// What the old build of a job with two builds has done.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
+pub struct OldBuildStats {
+    /// Its metrics, which have no old build of their own.
+    pub stats: Stats<SparseHistogram>,
+    /// The reason, if the test has ended the load of the old build early.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub abort: Option<String>,
+}
+
+impl OldBuildStats {
+    /// Keeps the first reason in their order, so that the order of merging does not matter.
+    fn merge(&mut self, other: &Self) {
+        self.stats.merge(&other.stats);
+        self.abort = self.abort.iter().chain(&other.abort).min().cloned();
+    }
 }
 
 /// A part of a step.
@@ -304,6 +326,9 @@ impl Stats<SparseHistogram> {
         });
         self.connections.retain(|(_, count)| *count > 0);
         self.lag.subtract(&subset.lag);
+        if let (Some(total), Some(subset)) = (&mut self.old_build, &subset.old_build) {
+            total.stats.subtract(&subset.stats);
+        }
     }
 
     /// A copy without gauges, which cannot be subtracted.
@@ -498,6 +523,9 @@ impl<H: Merge> Stats<H> {
         self.dropped += other.dropped;
         self.dropped_late += other.dropped_late;
         self.lag.merge_sparse(&other.lag);
+        if let Some(old_build) = &other.old_build {
+            self.old_build.get_or_insert_default().merge(old_build);
+        }
     }
 }
 
@@ -521,6 +549,7 @@ impl Stats<Histogram> {
             connections: self.connections.clone(),
             origins: self.origins.clone(),
             lag: self.lag.to_sparse(),
+            old_build: self.old_build.clone(),
         }
     }
 }

@@ -31,6 +31,8 @@ pub enum InvalidPlan {
     Observe(#[from] ObserveError),
     #[error("its search for capacity has an invalid rate or time")]
     ImplausibleSearch,
+    #[error(transparent)]
+    Pairing(#[from] crate::PairingError),
     #[error("it asks for no core or worker")]
     NoCoreOrWorker,
     #[error("its {cores} cores are too few for {workers} workers")]

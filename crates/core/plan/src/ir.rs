@@ -399,6 +399,9 @@ pub struct RunSettings {
     /// Set if the job is a trial of a capacity search.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub searching: Option<Box<crate::SearchState>>,
+    /// Set if the job compares two builds of the target.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub build: Option<crate::BuildRole>,
 }
 
 /// Share of the planned load that may be missing before a job is inconclusive.
@@ -440,6 +443,7 @@ impl Default for RunSettings {
             observe: crate::Observe::default(),
             warmup: Duration::ZERO,
             searching: None,
+            build: None,
         }
     }
 }

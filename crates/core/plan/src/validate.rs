@@ -29,6 +29,14 @@ impl Plan {
     ///
     /// The first violated rule.
     pub fn validate(&self) -> Result<(), InvalidPlan> {
+        self.check_pairing()?;
+        if let Some(pairing) = self.pairing() {
+            pairing.plan.validate_build()?;
+        }
+        self.validate_build()
+    }
+
+    fn validate_build(&self) -> Result<(), InvalidPlan> {
         self.check_sizes()?;
         self.check_names()?;
         self.check_settings()?;

@@ -283,6 +283,7 @@ impl Plan {
         let mut found: BTreeSet<BlobHash> = self.data.iter().map(|source| source.blob).collect();
         found.extend(self.scripts.iter().flat_map(|script| &script.files));
         found.extend(self.scripts.iter().map(|script| script.bundle));
+        found.extend(self.pairing().into_iter().flat_map(|pairing| pairing.plan.blobs()));
 
         for workflow in &self.workflows {
             if let Some(task) = workflow.locust() {

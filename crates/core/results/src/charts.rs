@@ -73,6 +73,9 @@ pub struct ChartPlan {
     /// The command that repeats the test. Absent if an earlier release has started it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repeat: Option<String>,
+    /// True if the job sends its load to an old build too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_paired: bool,
 }
 
 /// The unit of a planned load.
@@ -154,6 +157,10 @@ pub struct ChartWindow {
     /// for each power of two, starting at 256 ns.
     #[cfg_attr(feature = "schemas", schemars(with = "Vec<hyperscale_model::opaque::Object>"))]
     pub cells: Vec<ChartStep>,
+    /// If the job compares two builds, the same for the old one. `cells` does not include them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schemas", schemars(with = "Vec<hyperscale_model::opaque::Object>"))]
+    pub old_build: Vec<ChartStep>,
     /// Series of custom metrics with their values over all datacenters, if the client asks for
     /// them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

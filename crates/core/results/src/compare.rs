@@ -11,10 +11,12 @@
 //! metric is suspect, or if the steps or the load differ.
 //!
 //! [`compare_with_runs`] takes a baseline of several runs, whose spread shows what chance explains.
+//! `builds` compares the two builds of a single run.
 //!
 //! Throughout these modules, an array of two has the baseline first, and the new run second.
 
 mod aborted;
+mod builds;
 mod capacity;
 mod conditions;
 mod interval;
@@ -23,6 +25,7 @@ mod metrics;
 mod mismatches;
 mod noise;
 mod outliers;
+mod paired;
 mod percentiles;
 mod responses;
 mod selection;
@@ -40,7 +43,9 @@ mod uncertainty;
 use std::collections::BTreeMap;
 
 use hyperscale_metrics::Unit;
+use hyperscale_model::JobId;
 
+pub(crate) use self::builds::compare_builds;
 use self::interval::RUNS_MIN;
 pub use self::measured::ComparedRun;
 use self::measured::{RunLatencies, RunPair};
@@ -156,9 +161,6 @@ fn compare_pair(
     mismatches.extend(unexplained.map(|change| change.mismatch));
 
     let mut comparison = Comparison {
-        before: before.summary().job,
-        after: after.summary().job,
-        headline: String::new(),
         is_worse: changes.iter().any(Change::is_regression) && inconclusive.is_none(),
         inconclusive,
         tolerance: latency_tolerance,
@@ -168,16 +170,33 @@ fn compare_pair(
         changes,
         mismatches,
         tolerance_seconds: tolerance.and_then(Tolerance::seconds),
-        baseline_runs: Vec::new(),
-        step_requests: runs[1]
-            .steps
-            .iter()
-            .map(|(name, latency)| (name.clone(), latency.count))
-            .collect(),
+        ..Comparison::between(before.summary().job, &runs[1])
     };
     comparison.conditions.extend(noise_clause);
     conclude(&mut comparison);
     comparison
+}
+
+impl Comparison {
+    /// A comparison that has found nothing yet.
+    fn between(before: JobId, after: &RunLatencies<'_>) -> Self {
+        let step_requests = after.steps.iter().map(|(name, latency)| (name.clone(), latency.count));
+        Self {
+            before,
+            after: after.summary.job,
+            headline: String::new(),
+            is_worse: false,
+            inconclusive: None,
+            tolerance: 0.0,
+            conditions: Vec::new(),
+            changes: Vec::new(),
+            mismatches: Vec::new(),
+            tolerance_seconds: None,
+            baseline_runs: Vec::new(),
+            step_requests: step_requests.collect(),
+            is_paired: false,
+        }
+    }
 }
 
 /// Accepts that the runs differ in these ways. What they have in common then decides.

@@ -48,6 +48,9 @@ pub struct Comparison {
     /// The number of requests of each step in the second run, by which the headline weighs changes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub step_requests: BTreeMap<String, u64>,
+    /// True if it compares the old and the new build of one run, which is both `before` and `after`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_paired: bool,
 }
 
 /// Something that only one of two runs did.
@@ -74,6 +77,9 @@ pub enum MismatchKind {
 }
 
 impl MismatchKind {
+    /// All kinds.
+    pub const ALL: [Self; 2] = [Self::Steps, Self::Load];
+
     /// The value of `--accept` for it.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
@@ -114,6 +120,25 @@ pub struct Change {
     /// True if it is uncertain, but got worse by more than chance usually explains.
     #[serde(default)]
     pub is_suspect: bool,
+    /// The 90% confidence interval of the relative change, if two builds ran at the same time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub interval: Option<Interval>,
+}
+
+/// A range of relative changes. A rise of 5% is 0.05.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
+pub struct Interval {
+    /// The lower bound.
+    pub low: f64,
+    /// The upper bound.
+    pub high: f64,
+}
+
+impl std::fmt::Display for Interval {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:+.1} % to {:+.1} %", 100.0 * self.low, 100.0 * self.high)
+    }
 }
 
 impl Change {
@@ -141,12 +166,19 @@ impl Change {
         format!("{name} {verb} from {from} to {to}{}", self.relative_change_suffix())
     }
 
-    fn relative_change_suffix(&self) -> String {
-        if self.unit == Unit::SHARE || self.before <= 0.0 {
-            return String::new();
-        }
+    /// The relative change in percent; `None` for a proportion, or for a metric that was zero.
+    #[must_use]
+    pub fn percent(&self) -> Option<f64> {
+        let is_relative = self.unit != Unit::SHARE && self.before > 0.0;
+        is_relative.then(|| 100.0 * (self.after / self.before - 1.0))
+    }
 
-        let percent = 100.0 * (self.after / self.before - 1.0);
+    fn relative_change_suffix(&self) -> String {
+        let Some(percent) = self.percent() else { return String::new() };
+
+        if let Some(interval) = self.interval {
+            return format!(" ({percent:+.1} %, probably {interval})");
+        }
         if percent.abs() <= 0.5 { " (0 %)".to_owned() } else { format!(" ({percent:+.0} %)") }
     }
 
@@ -223,12 +255,19 @@ impl Comparison {
             self.changes.iter().filter(|change| is_unclear(change)).collect();
         uncertain.sort_by_key(|change| !change.is_suspect);
         for change in uncertain.into_iter().take(LINES_MAX) {
-            let why = if change.noise < Change::NOISE_UNKNOWN {
+            let why = if change.interval.is_some() {
+                "not decided".to_owned()
+            } else if change.noise < Change::NOISE_UNKNOWN {
                 format!("noise {}", short_percent(change.noise))
             } else {
                 "too few requests".to_owned()
             };
             text.push_str(&format!(" ? {}: {why}\n", change.in_words()));
+        }
+
+        let tolerated = self.changes.iter().filter(|it| !it.is_real && !it.is_uncertain);
+        for change in tolerated.filter(|change| change.interval.is_some()).take(LINES_MAX) {
+            text.push_str(&format!(" = {}\n", change.in_words()));
         }
 
         let unchanged =
@@ -268,6 +307,7 @@ mod tests {
                 is_worse: false,
                 is_uncertain: false,
                 is_suspect: false,
+                interval: None,
             };
 
             let sentence = change.in_words();

@@ -9,6 +9,7 @@ use hyperscale_metrics::{
 use crate::breakdown::SlowView;
 use crate::capacity::conclude_trial;
 use crate::charts::{ChartWindow, metrics_over_time};
+use crate::compare::compare_builds;
 use crate::findings::Findings;
 use crate::load_limit::Ramp;
 use crate::number::nine_digits;
@@ -48,6 +49,7 @@ impl JobResult {
         (self.summary.findings, self.summary.key_findings) = (all, key);
         self.summary.causes = causes;
         conclude_trial(self);
+        compare_builds(self, by_due);
         self.summary.withhold_pass(self.plan.policies().own_verdict);
     }
 

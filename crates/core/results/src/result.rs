@@ -83,6 +83,29 @@ pub struct JobResult {
 }
 
 impl JobResult {
+    /// A result that has only its metrics, and nothing else that a job records.
+    pub(crate) fn of_series(summary: Summary, plan: &Plan, series: Vec<SeriesPoint>) -> Self {
+        Self {
+            format: RESULT_FORMAT.version,
+            written_by: None,
+            summary,
+            client: None,
+            plan: plan.clone(),
+            started: None,
+            workflow_starts_ms: Vec::new(),
+            idle: Vec::new(),
+            series,
+            script_totals: Vec::new(),
+            exchanges: Vec::new(),
+            events: Vec::new(),
+            charts: Charts::default(),
+            target_metrics: None,
+            screenshots: Vec::new(),
+            saved_rows: Vec::new(),
+            failing_trial: None,
+        }
+    }
+
     /// The job time at which the job began to stop, or `u64::MAX` if it has no such event.
     pub(crate) fn stop_ms(&self) -> u64 {
         let stop = self.events.iter().find(|event| event.kind == "stopping");
@@ -165,6 +188,10 @@ impl SeriesPoint {
                 strain: point.strain,
             })
             .collect()
+    }
+
+    pub(crate) fn without_stats(&self) -> Self {
+        Self { stats: Stats::default(), ..*self }
     }
 
     pub(crate) const fn middle_ms(&self) -> u64 {

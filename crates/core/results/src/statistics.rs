@@ -50,6 +50,37 @@ pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> Option<f64> {
     values.get(values.len() / 2).copied()
 }
 
+/// The mean of some values without a fifth of them at each end.
+pub(crate) struct TrimmedMean {
+    pub(crate) mean: f64,
+    pub(crate) standard_error: f64,
+    /// The number of values that remain.
+    pub(crate) kept: usize,
+}
+
+impl TrimmedMean {
+    /// Returns `None` for fewer than two values.
+    #[expect(clippy::cast_precision_loss, reason = "there are few values")]
+    pub(crate) fn of(values: &[f64]) -> Option<Self> {
+        let mut sorted = values.to_vec();
+        sorted.sort_by(f64::total_cmp);
+        let trimmed = sorted.len() / 5;
+        let kept = &sorted[trimmed..sorted.len() - trimmed];
+        let &[lowest, .., highest] = kept else { return None };
+        let kept_count = kept.len() as f64;
+
+        // Yuen's standard error clamps the extreme values instead of dropping them.
+        let clamped = || sorted.iter().map(|value| value.clamp(lowest, highest));
+        let clamped_mean = clamped().sum::<f64>() / sorted.len() as f64;
+        let squares: f64 = clamped().map(|value| (value - clamped_mean).powi(2)).sum();
+        Some(Self {
+            mean: kept.iter().sum::<f64>() / kept_count,
+            standard_error: (squares / (kept_count * (kept_count - 1.0))).sqrt(),
+            kept: kept.len(),
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

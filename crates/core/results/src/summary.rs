@@ -462,7 +462,7 @@ fn better_directions(plan: &Plan) -> BTreeMap<String, Better> {
 
 /// Request steps that never started a request. Script steps and the steps that clean up after a
 /// failure are exempt, because they may rightly send none.
-fn never_ran(plan: &Plan, stats: &Stats<Histogram>) -> Vec<String> {
+pub(crate) fn never_ran(plan: &Plan, stats: &Stats<Histogram>) -> Vec<String> {
     let mut names = Vec::new();
     for workflow in &plan.workflows {
         let mut requests = Vec::new();

@@ -190,7 +190,9 @@ fn store_result(vu: &mut Vu, op: &ScriptOp, json: Option<String>) -> Result<(), 
     let Some(variable) = op.step.result else { return Ok(()) };
     let value = if op.step.part == ScriptPart::Setup {
         let json = json.or_else(|| op.source.bundle.given_setup_data.clone());
-        if let Some((transcript, json)) = vu.run.transcript().zip(json.as_ref()) {
+        if let Some((transcript, json)) = vu.run.transcript().zip(json.as_ref())
+            && !vu.run.work.is_old_build()
+        {
             transcript.setup_data(json.clone());
         }
         to_published(json)?

@@ -50,8 +50,8 @@ pub enum Purpose {
 pub struct Changes<'a> {
     /// Overrides of single values, as paths and values.
     pub sets: &'a [(String, String)],
-    /// The name and value of an environment variable in addition to those of this process.
-    pub variable: Option<(&'a str, &'a str)>,
+    /// The names and values of environment variables that override those of this process.
+    pub variables: &'a [(String, String)],
     /// Added thresholds and selected workflows.
     pub adjustments: Adjustments<'a>,
 }
@@ -76,7 +76,7 @@ pub fn test_file(
         name,
         directory,
         protocols,
-        Changes { sets, variable: None, adjustments },
+        Changes { sets, variables: &[], adjustments },
     )
 }
 
@@ -92,14 +92,14 @@ pub fn changed_test_file(
     protocols: Registry,
     changes: Changes<'_>,
 ) -> Result<Compiled, LoadError> {
-    let Changes { sets, variable, adjustments } = changes;
+    let Changes { sets, variables, adjustments } = changes;
     let read_file =
         |path: &str, bytes_max| files::read_local(directory, path, bytes_max).map_err(Into::into);
-    // A test that is generated from a URL reads the credentials of that URL through `variable`, so
+    // A test that is generated from a URL reads the credentials of that URL through a variable, so
     // that they become a secret.
-    let environment = &|name: &str| match variable {
-        Some((known, value)) if known == name => Some(value.to_owned()),
-        Some(_) | None => std::env::var(name).ok(),
+    let environment = &|name: &str| match variables.iter().rfind(|(known, _)| known == name) {
+        Some((_, value)) => Some(value.clone()),
+        None => std::env::var(name).ok(),
     };
 
     let options = CompileOptions {

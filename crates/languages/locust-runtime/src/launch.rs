@@ -29,6 +29,7 @@ const LOG_LINE_BYTES_MAX: u64 = 16 << 10;
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct ProcessKey {
     job: JobId,
+    is_old_build: bool,
     home: Option<String>,
 }
 
@@ -42,7 +43,8 @@ thread_local! {
 pub(crate) fn host_for(run: &Rc<Run>, task: &LocustStep) -> Result<Rc<PythonHost>, LaunchError> {
     HOSTS.with_borrow_mut(|hosts| {
         hosts.retain(|_, host| host.upgrade().is_some_and(|host| host.phase() < Phase::Ending));
-        let key = ProcessKey { job: run.work.attempt.shard.job, home: home_name(run) };
+        let (job, is_old_build) = (run.work.attempt.shard.job, run.work.is_old_build());
+        let key = ProcessKey { job, is_old_build, home: home_name(run) };
         if let Some(host) = hosts.get(&key).and_then(Weak::upgrade) {
             return Ok(host);
         }

@@ -22,6 +22,8 @@ pub struct RunSettings {
     pub exit_code_of_failures: u8,
     /// Whether the first process stays until the end of the test.
     pub has_coordinator: bool,
+    /// Whether the job compares two builds. Each needs processes that import the file themselves.
+    pub has_two_builds: bool,
     /// Whether to list the files that a cluster would get, although the test stays on this machine.
     pub lists_files: bool,
     /// Replaces `--run-time`.

@@ -21,6 +21,7 @@ use tokio::task::yield_now;
 
 use crate::error::{ExecutionError, PrepareError};
 use crate::messages::{CoreMessage, Shared, StartTimes};
+use crate::old_build::end_of_twin;
 use crate::record::reporter::{Reporter, WindowKind};
 use crate::record::sampler::Sampler;
 use crate::record::window::OpenWindow;
@@ -215,6 +216,7 @@ impl Attempt {
         let position = run.clock.load_time(due_since);
 
         if delay <= SHIFT_MAX {
+            let delay = run.agree_on_start_delay(delay);
             let shifted = ClockOrigins { job: times.job_zero, load: times.load_zero + delay };
             run.clock.origins.set(Some(shifted));
             run.clock.shift.set(delay);
@@ -248,7 +250,13 @@ impl Attempt {
         drop(self.prepared.take());
         let published = run.published.take();
         let stop = run.stop.get().map(|stopping| stopping.stop);
-        run.send(CoreMessage::Ended { end, published, stop }).await;
+
+        let message = if run.work.is_old_build() {
+            end_of_twin(end, published, stop, run.clock.origins.get().is_some())
+        } else {
+            CoreMessage::Ended { end, published, stop }
+        };
+        run.send(message).await;
     }
 }
 

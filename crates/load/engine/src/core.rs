@@ -140,7 +140,7 @@ pub(crate) async fn serve(
             Command::Prepare { work, lanes, shared } => {
                 let attempt = work.attempt;
                 for lane in lanes {
-                    let number = lane.number;
+                    let number = work.lane_id(lane.number);
                     let created = Attempt::new(
                         Arc::clone(&work),
                         lane,

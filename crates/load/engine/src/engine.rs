@@ -70,7 +70,8 @@ pub struct Engine {
 #[derive(Debug)]
 pub(crate) struct RunningAttempt {
     cores: Vec<u32>,
-    draws: Option<Arc<Draws>>,
+    /// One for each build, or none if the attempt draws nothing. All have the same lease.
+    draws: Vec<Arc<Draws>>,
     /// Iterations in the windows so far, if their number is fixed.
     iterations: Option<u64>,
     progress: Arc<progress::Counters>,
@@ -109,37 +110,49 @@ impl Engine {
     pub fn prepare(&mut self, work: Work) -> bool {
         let attempt = work.attempt;
         let lanes_by_core = self.lanes_by_core(&work);
-        let draws = Draws::for_attempt(&work).map(Arc::new);
-        let shared = Shared { draws: draws.clone(), ..Shared::default() };
-
         let workflow = work.plan.workflow(work.workflow());
         let has_fixed_count = workflow.is_some_and(|workflow| workflow.load.iterations().is_some());
+        let slice = work.slice.clone();
+        let progress = Arc::<progress::Counters>::default();
+
+        let old_build = work.of_old_build();
+        let start_delay = old_build.is_some().then(Arc::default);
+        let builds = std::iter::once(work).chain(old_build).map(|work| {
+            let shared = Shared {
+                draws: Draws::for_attempt(&work).map(Arc::new),
+                progress: Arc::clone(&progress),
+                start_delay: start_delay.clone(),
+                ..Shared::default()
+            };
+            (Arc::new(work), shared)
+        });
+        let builds: Vec<(Arc<Work>, Shared)> = builds.collect();
+
         let running = RunningAttempt {
             cores: lanes_by_core.keys().copied().collect(),
-            draws,
+            draws: builds.iter().filter_map(|(_, shared)| shared.draws.clone()).collect(),
             iterations: has_fixed_count.then_some(0),
-            progress: Arc::clone(&shared.progress),
+            progress,
         };
         self.attempts.insert(attempt, running);
-        let lane_numbers = lanes_by_core.values().flatten().map(|lane| lane.number);
-        self.merger.expect(attempt, work.slice.clone(), lane_numbers);
+        let lane_ids = builds.iter().flat_map(|(work, _)| {
+            lanes_by_core.values().flatten().map(|lane| work.lane_id(lane.number))
+        });
+        self.merger.expect(attempt, slice, lane_ids);
 
-        let work = Arc::new(work);
-        for (core, lanes) in lanes_by_core {
-            let command =
-                Command::Prepare { work: Arc::clone(&work), lanes, shared: shared.clone() };
-            if !self.send_to_core(core, command) {
-                return false;
-            }
-        }
-        true
+        builds.iter().all(|(work, shared)| {
+            lanes_by_core.iter().all(|(&core, lanes)| {
+                let (work, lanes, shared) = (Arc::clone(work), lanes.clone(), shared.clone());
+                self.send_to_core(core, Command::Prepare { work, lanes, shared })
+            })
+        })
     }
 
     /// Sets the point from which an attempt continues the load, and its first lease of rows. This
     /// is for an attempt that was prepared while its predecessor still ran, and must precede its
     /// start. Returns false like [`Self::run`].
     pub fn continue_after(&self, attempt: AttemptId, earlier: EarlierLoad, rows: RowLease) -> bool {
-        if let Some(draws) = self.draws(attempt) {
+        for draws in self.draws(attempt) {
             draws.replace_lease(rows.from..rows.until);
         }
         self.send_to_cores(attempt, &Command::ContinueAfter { attempt, earlier })
@@ -229,7 +242,7 @@ impl Engine {
     /// Extends the lease of unique rows to all draws below `until`, counted within the attempt's
     /// share of them. Returns false like [`Self::run`].
     pub fn lease_rows(&self, attempt: AttemptId, until: u64) -> bool {
-        if let Some(draws) = self.draws(attempt) {
+        for draws in self.draws(attempt) {
             draws.lease(until);
         }
         self.supply(attempt, Vec::new(), Supply::Ample)
@@ -238,8 +251,8 @@ impl Engine {
     /// Gives more batches to an attempt that draws from work pools. Returns false like
     /// [`Self::run`].
     pub fn supply(&self, attempt: AttemptId, batches: Vec<Batch>, supply: Supply) -> bool {
-        if let Some((draws, last)) = self.draws(attempt).zip(batches.last()) {
-            draws.lease(last.draws.end);
+        if let Some(last) = batches.last() {
+            self.draws(attempt).iter().for_each(|draws| draws.lease(last.draws.end));
         }
         self.send_to_cores(attempt, &Command::Rows { attempt, batches: batches.into(), supply })
     }
@@ -247,7 +260,11 @@ impl Engine {
     /// Makes an attempt skip half of its unused draws, so that another one can have their numbers.
     /// It keeps at least `keep`. Returns the skipped draws, which count as made.
     pub fn reclaim_draws(&self, attempt: AttemptId, keep: u64) -> Option<(u64, u64)> {
-        Some(self.draws(attempt)?.take_back(keep))
+        match self.draws(attempt) {
+            [only] => Some(only.take_back(keep)),
+            // Two builds are at different draws, so they cannot skip the same ones.
+            both => both.iter().map(|draws| draws.take_back(u64::MAX)).max(),
+        }
     }
 
     /// Number of draws that an attempt has made. With a fixed number of iterations, each iteration
@@ -255,7 +272,7 @@ impl Engine {
     #[must_use]
     pub fn draws_made(&self, attempt: AttemptId) -> u64 {
         let iterations = || self.attempts.get(&attempt)?.iterations;
-        self.draws(attempt).map(Draws::count).or_else(iterations).unwrap_or(0)
+        self.draws(attempt).iter().map(|draws| draws.count()).max().or_else(iterations).unwrap_or(0)
     }
 
     /// The progress of each attempt.
@@ -269,8 +286,8 @@ impl Engine {
         self.send_to_cores(attempt, &Command::HandOver { attempt, at, by: clock::now() + within })
     }
 
-    fn draws(&self, attempt: AttemptId) -> Option<&Draws> {
-        self.attempts.get(&attempt)?.draws.as_deref()
+    fn draws(&self, attempt: AttemptId) -> &[Arc<Draws>] {
+        self.attempts.get(&attempt).map_or(&[], |running| &running.draws)
     }
 
     /// Stops an attempt: whatever still runs after `within` is aborted and counted as cancelled. A

@@ -49,6 +49,7 @@ mod engine;
 mod error;
 mod merger;
 mod messages;
+mod old_build;
 mod policy;
 mod progress;
 mod record;

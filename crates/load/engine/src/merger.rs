@@ -12,6 +12,7 @@ use hyperscale_plan::expr::Value;
 use hyperscale_plan::{IterationCounts, Slice};
 
 use crate::messages::{CoreEvent, CoreMessage};
+use crate::old_build::FIRST_TWIN;
 use crate::schedule::numbering::{LaneCounts, merge_counts};
 use crate::work::RunEnd;
 
@@ -161,8 +162,11 @@ fn join_published(all: &mut BTreeMap<String, Value>, more: BTreeMap<String, Valu
 impl AttemptMerger {
     /// Merges the iteration counts once all lanes have some, and again once all are final.
     fn on_counts(&mut self, lane: usize, counts: LaneCounts) -> Option<AttemptUpdate> {
+        if lane >= FIRST_TWIN {
+            return None; // A successor continues both builds from the counts of the new one.
+        }
         let is_first = self.counts.insert(lane, counts).is_none();
-        let is_complete = self.counts.len() == self.next_windows.len();
+        let is_complete = self.counts.len() == self.next_windows.range(..FIRST_TWIN).count();
         let is_due = is_complete && (is_first || self.counts.values().all(|lane| lane.is_final));
 
         is_due.then(|| AttemptUpdate::IterationsCounted(merge_counts(&self.slice, &self.counts)))

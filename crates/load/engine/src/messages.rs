@@ -30,6 +30,9 @@ pub(crate) struct Shared {
     pub(crate) running_cores: RunningCores,
     /// Limits the rows for the client's files.
     pub(crate) row_budget: Arc<Mutex<RowBudget>>,
+    /// If the job has two builds, the delay of the lane that has started first. All lanes shift their
+    /// load by it, so that they keep the same schedule.
+    pub(crate) start_delay: Option<Arc<OnceLock<Duration>>>,
 }
 
 /// The times at which an attempt starts.

@@ -323,10 +323,15 @@ impl Run {
     fn event(&self, message: CoreMessage) -> CoreEvent {
         CoreEvent {
             core: self.core_state.core,
-            lane: self.lane,
+            lane: self.work.lane_id(self.lane),
             attempt: self.work.attempt,
             message,
         }
+    }
+
+    /// The delay by which this lane shifts its load, if it has started with a delay of `own`.
+    pub(crate) fn agree_on_start_delay(&self, own: Duration) -> Duration {
+        self.shared.start_delay.as_ref().map_or(own, |first| *first.get_or_init(|| own))
     }
 
     /// The plan of the job.
@@ -453,7 +458,8 @@ fn new_protocols(
     hyperscale_net::load_trust_store(dialer.tls_settings());
 
     // Protocols identify the run by the lower half of the job ID, which is the same on all workers.
-    let job = work.attempt.shard.job.as_u128();
+    // The two builds of a job must not be taken for one client, for example by a broker.
+    let job = work.attempt.shard.job.as_u128() ^ u128::from(work.is_old_build());
     let shared = hyperscale_protocol::Shared {
         dialer,
         scratch: Rc::clone(&core_state.scratch),

@@ -35,6 +35,19 @@ fn a_repeated_window_yields_only_its_increase() {
 }
 
 #[test]
+fn the_steps_of_two_builds_have_their_own_names_and_tags() {
+    let mut windows = Windows::new(&hyperscale_results::ChartPlan { is_paired: true, ..plan() });
+    let both = ChartWindow { old_build: window(0, 30).cells, ..window(0, 50) };
+
+    let batch = windows.add(&both).remove(0);
+
+    let [new, old] = &batch.steps[..] else { panic!("{} steps", batch.steps.len()) };
+    assert_eq!(old.step, format!("{} (old build)", new.step));
+    assert_eq!((new.tags["variant"].as_str(), new.total.requests), ("new", 50));
+    assert_eq!((old.tags["variant"].as_str(), old.total.requests), ("old", 30));
+}
+
+#[test]
 fn windows_that_come_again_in_groups_are_not_counted_twice() {
     let mut windows = Windows::new(&plan());
     for second in 0..10 {

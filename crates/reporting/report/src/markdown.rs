@@ -4,7 +4,7 @@
 //! mention, or markup.
 
 use hyperscale_model::Verdict;
-use hyperscale_results::{JobResult, Summary, count, plain, share, us};
+use hyperscale_results::{Comparison, JobResult, Summary, amount, count, plain, share, us};
 
 use crate::terminal::wrapped_summary_text;
 use crate::view::ReportView;
@@ -35,6 +35,8 @@ pub fn markdown(result: &JobResult) -> String {
         parts.push(format!("**{}**", limit.title));
         parts.extend((!limit.details.is_empty()).then(|| code_block(&limit.details.join("\n"))));
     }
+    let of_builds = summary.comparison.as_ref().filter(|comparison| comparison.is_paired);
+    parts.extend(of_builds.into_iter().flat_map(builds_section));
     parts.extend(titled_list("Findings", &view.findings));
     parts.extend(key_metric_table(&view));
     // The scope says what the statistics cover, for example that they exclude the warm-up.
@@ -54,7 +56,8 @@ pub fn markdown(result: &JobResult) -> String {
     );
 
     let totals = view.totals.iter().map(|item| format!("{}: {}", item.label, item.value)).collect();
-    let baseline = summary.comparison.iter().map(|comparison| comparison.in_words()).collect();
+    let of_baseline = summary.comparison.iter().filter(|comparison| !comparison.is_paired);
+    let baseline = of_baseline.map(Comparison::in_words).collect();
     // Warnings say why the statistics may mislead, and findings say what the run has shown about
     // the target. The baseline is an earlier run with which this one was compared.
     let lists = [
@@ -75,6 +78,37 @@ pub fn markdown(result: &JobResult) -> String {
 
 fn titled_list(title: &str, lines: &[String]) -> Option<String> {
     (!lines.is_empty()).then(|| format!("{title}:\n\n{}", code_block(&lines.join("\n"))))
+}
+
+/// The comparison of two builds: each step's typical latency, and any other metric that stands out.
+fn builds_section(comparison: &Comparison) -> Vec<String> {
+    let shown =
+        comparison.changes.iter().filter(|it| it.interval.is_some() || it.is_real || it.is_suspect);
+    let rows = shown.map(|change| {
+        let sign = match (change.is_real, change.is_worse) {
+            (true, true) => "✗",
+            (true, false) => "✓",
+            (false, _) if change.is_uncertain => "?",
+            (false, _) => "=",
+        };
+        let [old, new] = [change.before, change.after].map(|value| amount(value, &change.unit));
+        let percent = change.percent().map(|percent| format!("{percent:+.1} %"));
+        let interval = change.interval.map(|interval| interval.to_string());
+        let [percent, interval] = [percent, interval].map(Option::unwrap_or_default);
+        row([sign.to_owned(), code_cell(&change.name), old, new, percent, interval])
+    });
+    let head =
+        "| | Metric | Old build | New build | Change | 90 % interval |\n|---|---|--:|--:|--:|--:|";
+
+    let mismatches = comparison.mismatches.iter().map(|mismatch| &mismatch.text);
+    let remarks: Vec<String> =
+        mismatches.chain(&comparison.conditions).map(|text| inline_code(text)).collect();
+    let tolerance = comparison.tolerance_in_words();
+    let title = format!(
+        "Against the old build, with a tolerance of {tolerance}: {}",
+        verdict(&comparison.headline)
+    );
+    std::iter::once(title).chain(table(head, rows.collect())).chain(remarks).collect()
 }
 
 fn key_metric_table(view: &ReportView) -> Option<String> {

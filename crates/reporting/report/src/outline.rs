@@ -154,13 +154,23 @@ pub fn outline_with(
     notes.extend(row_shortage_notes(plan, &workflows));
     notes.extend(deadline_note(plan, &periods));
 
-    let cores = peak_cores(&workflows, &periods);
+    let mut requests = total_requests(&workflows);
+    let mut cores = peak_cores(&workflows, &periods);
+    if plan.pairing().is_some() {
+        requests.count = requests.count.saturating_mul(2);
+        cores = cores.saturating_mul(2);
+        notes.push(
+            "the total load is doubled: the old and the new build each get the load of these workflows"
+                .to_owned(),
+        );
+    }
+
     Outline {
         name: plan.name.clone(),
         planned_ms: millis(plan.planned_duration()),
         deadline_ms: millis(plan.run.deadline),
         order: order.iter().map(|&index| plan.workflows[index].name.clone()).collect(),
-        requests: total_requests(&workflows),
+        requests,
         workflows,
         cores,
         workers: cores.div_ceil(assumptions.cores_per_worker),

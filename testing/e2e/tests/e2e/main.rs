@@ -80,6 +80,7 @@ mod soak;
 mod stack;
 mod stalls;
 mod stores;
+mod two_builds;
 // The `openssl` program of macOS is LibreSSL, which lacks options that these tests need.
 #[cfg(target_os = "linux")]
 mod tls_backends;

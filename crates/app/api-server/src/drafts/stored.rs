@@ -66,6 +66,10 @@ fn stored_test(JobResult { plan, summary, .. }: &JobResult) -> Option<StoredTest
         }
     }
 
+    if plan.pairing().is_some() {
+        test.missing
+            .push("The run also tested an old build, which is not repeated here.".to_owned());
+    }
     if plan.run.searching.is_some() {
         test.missing
             .push("The run was part of a capacity search, which is not repeated here.".to_owned());

@@ -273,6 +273,12 @@ fn warn_of_flaws(files: &[BaselineFile]) {
 }
 
 impl BaselineOutcome {
+    /// The comparison that a run with two builds has by itself.
+    pub(crate) fn of_builds(result: &JobResult, is_stdout_taken: bool) -> Self {
+        let comparison = result.summary.comparison.clone().filter(|found| found.is_paired);
+        Self { comparison, is_stdout_taken, ..Self::default() }
+    }
+
     /// Shows what changed.
     pub(crate) fn show(&self) -> Result<(), Failure> {
         let Some(comparison) = &self.comparison else { return Ok(()) };

@@ -105,9 +105,11 @@ impl TestFile {
     ) -> Result<Compiled, Failure> {
         let sets = split_overrides(sets)?;
         let thresholds = args.added_thresholds();
+        let token = self.auth_token.iter().map(|token| (AUTH_VARIABLE.to_owned(), token.clone()));
+        let variables: Vec<_> = token.chain(args.variables.iter().cloned()).collect();
         let changes = Changes {
             sets: &sets,
-            variable: self.auth_token.as_deref().map(|token| (AUTH_VARIABLE, token)),
+            variables: &variables,
             adjustments: Adjustments {
                 thresholds: &thresholds,
                 replaces_thresholds: args.smoke,

@@ -79,7 +79,10 @@ impl OwnedJob {
             let metrics = metrics.unwrap_or_default();
 
             let checks = point.sources.iter().map(|source| source.checks.len()).sum::<usize>();
-            let cells = point.cells.len() + checks + metrics.iter().map(cells_of).sum::<usize>();
+            let cells = point.cells.len()
+                + point.old_build.len()
+                + checks
+                + metrics.iter().map(cells_of).sum::<usize>();
             // At least one window, however large, so that each request makes progress.
             if cells > cells_left && !windows.is_empty() {
                 cursor.changed = seen.changed; // Remaining changes come with the next page.

@@ -183,7 +183,7 @@ impl WorkflowView<'_> {
 
     /// Merges the values that the attempts of the workflow published for its dependents.
     fn published_values(&self) -> BTreeMap<String, Value> {
-        let merged = self.planned.publish.iter().filter_map(|publish| {
+        let merged = self.plan.all_published(self.planned).into_iter().filter_map(|publish| {
             let values =
                 self.closed_attempts().filter_map(|closed| closed.published.get(&publish.name));
             Some((publish.name.clone(), publish.join(values)?))

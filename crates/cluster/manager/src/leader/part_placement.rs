@@ -48,7 +48,7 @@ impl Manager {
         }
 
         let needed = saturating_sum(
-            workflows.iter().map(|view| cores_at_start(view.planned, &part.slice, 0).needed),
+            workflows.iter().map(|view| cores_at_start(plan, view.planned, &part.slice, 0).needed),
         );
         let useful =
             saturating_sum(workflows.iter().map(|view| useful_cores(view.planned, &part.slice)));
@@ -136,7 +136,7 @@ impl Manager {
         );
         let estimates: Vec<u32> = workflows
             .iter()
-            .map(|view| cores_at_start(view.planned, &part.slice, free).wanted)
+            .map(|view| cores_at_start(plan, view.planned, &part.slice, free).wanted)
             .collect();
         let estimated = saturating_sum(estimates.iter().copied());
 

@@ -66,7 +66,7 @@ impl Manager {
         // or else a share of all free cores.
         let cores = plan.workflows.iter().map(|workflow| {
             plan.run.cores.or(match self.config.sizing {
-                Sizing::Need => Some(cores_at_start(workflow, &part.slice, 0).needed),
+                Sizing::Need => Some(cores_at_start(plan, workflow, &part.slice, 0).needed),
                 Sizing::All => None,
             })
         });

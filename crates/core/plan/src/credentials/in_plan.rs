@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::Redactor;
 use super::labels::{Syntax, in_field, mask_labeled, mask_ranges};
-use crate::{Plan, StepName, Workflow};
+use crate::{BuildRole, Plan, StepName, Workflow};
 
 /// Receives the name of a field and a literal in it, and returns a replacement for the literal.
 type Visitor<'v> = &'v mut dyn FnMut(&str, &str) -> Option<String>;
@@ -70,6 +70,9 @@ impl Plan {
         let mut plan = self.clone();
         plan.vars.clear();
         plan.env.clear();
+        if let Some(BuildRole::New(pairing)) = &mut plan.run.build {
+            pairing.plan = pairing.plan.without_literals();
+        }
         for workflow in &mut plan.workflows {
             let Workflow { steps, vu_setup, vu_teardown, finally, .. } = workflow;
             [steps, vu_setup, vu_teardown, finally].into_iter().for_each(Vec::clear);
@@ -88,6 +91,11 @@ fn visit_plan(plan: &mut Value, visitor: Visitor<'_>) {
         match key.as_str() {
             "vars" | "env" => visit_data(value, "", visitor),
             "workflows" => visit_code(value, "", visitor),
+            "run" => {
+                if let Some(old_build) = value.pointer_mut("/build/new/plan") {
+                    visit_plan(old_build, visitor);
+                }
+            }
             _ => {}
         }
     }

@@ -57,6 +57,7 @@ impl ChartPlan {
             seed: plan.run.seed_of(job),
             file: plan.source.clone(),
             repeat: crate::tested::repeating_command(job, plan),
+            is_paired: plan.pairing().is_some(),
         }
     }
 }

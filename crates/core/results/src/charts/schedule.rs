@@ -90,6 +90,7 @@ impl<'a> Schedule<'a> {
                 .map(|index| datacenter_metrics(point, index))
                 .collect(),
             cells,
+            old_build: point.old_build.iter().map(|cell| self.measured_step(cell, &load)).collect(),
             metrics: Vec::new(),
         }
     }

@@ -28,6 +28,7 @@ pub(super) fn compare_searches(
         mismatches: Vec::new(),
         tolerance_seconds: None,
         baseline_runs: Vec::new(),
+        is_paired: false,
         step_requests: BTreeMap::new(),
     };
 
@@ -104,6 +105,7 @@ fn capacity_change(before: &Capacity, after: &Capacity, tolerance: f64) -> Chang
         is_worse: passed_rate(after) < passed_rate(before),
         is_uncertain: false,
         is_suspect: false,
+        interval: None,
     }
 }
 

@@ -61,7 +61,7 @@ impl Prediction {
 }
 
 /// The value that Student's t exceeds with this probability, found by bisection.
-fn critical_t(probability: f64, degrees_of_freedom: usize) -> f64 {
+pub(super) fn critical_t(probability: f64, degrees_of_freedom: usize) -> f64 {
     let mut low = 0.0;
     let mut high = FRAC_PI_2;
     for _ in 0..40 {

@@ -7,7 +7,7 @@ use crate::{JobResult, Latency, Summary};
 use hyperscale_metrics::Histogram;
 
 /// Number of equal time slices into which a run is divided.
-const SLICES: usize = 20;
+pub(super) const SLICES: usize = 20;
 
 /// One of two runs to compare.
 #[derive(Debug, Clone, Copy)]

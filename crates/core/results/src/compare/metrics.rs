@@ -250,6 +250,7 @@ impl ComparedSeries<'_> {
             is_worse,
             is_uncertain,
             is_suspect: is_uncertain && deviations.abs() > SUSPECT_DEVIATIONS,
+            interval: None,
         }
     }
 }

@@ -10,6 +10,7 @@ use crate::Latency;
 use hyperscale_metrics::Histogram;
 
 use crate::compare::measured::{RunLatencies, TimeSlice};
+use crate::statistics::TrimmedMean;
 
 /// Fewer requests show only a drastic change.
 pub(crate) const REQUESTS_MIN: u64 = 20;
@@ -245,7 +246,6 @@ fn at_rank(latency: &Latency, rank: f64) -> f64 {
 /// run's `rise` that most slices do not show is noise too.
 ///
 /// `steps` has the faster run first. Returns `None` if too few slices have enough requests.
-#[expect(clippy::cast_precision_loss, reason = "there are few slices")]
 fn noise_of_slices(
     name: &str,
     percentile: Percentile,
@@ -260,28 +260,13 @@ fn noise_of_slices(
     };
 
     let pairs = steps[0].run.slices.iter().zip(&steps[1].run.slices);
-    let mut rises: Vec<f64> =
-        pairs.filter_map(|(a, b)| Some((value(b)? / value(a)?).ln())).collect();
+    let rises: Vec<f64> = pairs.filter_map(|(a, b)| Some((value(b)? / value(a)?).ln())).collect();
     if rises.len() < SLICES_MIN {
         return None;
     }
-    rises.sort_by(f64::total_cmp);
 
-    // A trimmed mean, which drops a fifth of the slices at each end, keeps a stall in a few slices
-    // from hiding an overall change.
-    let trimmed = rises.len() / 5;
-    let kept = &rises[trimmed..rises.len() - trimmed];
-    let kept_count = kept.len() as f64;
-    let trimmed_mean = kept.iter().sum::<f64>() / kept_count;
-
-    // Yuen's standard error of that mean clamps the extreme slices instead of dropping them.
-    let lowest = *kept.first()?;
-    let highest = *kept.last()?;
-    let clamped = || rises.iter().map(|rise| rise.clamp(lowest, highest));
-    let clamped_mean = clamped().sum::<f64>() / rises.len() as f64;
-    let squares: f64 = clamped().map(|rise| (rise - clamped_mean).powi(2)).sum();
-    let standard_error = (squares / (kept_count * (kept_count - 1.0))).sqrt();
-
-    let critical_value = CRITICAL_T[kept.len().saturating_sub(10).min(CRITICAL_T.len() - 1)];
-    Some(critical_value * standard_error + (rise - trimmed_mean).max(0.0))
+    // Trimming keeps a stall in a few slices from hiding an overall change.
+    let TrimmedMean { mean, standard_error, kept } = TrimmedMean::of(&rises)?;
+    let critical_value = CRITICAL_T[kept.saturating_sub(10).min(CRITICAL_T.len() - 1)];
+    Some(critical_value * standard_error + (rise - mean).max(0.0))
 }

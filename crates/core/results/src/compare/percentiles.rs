@@ -125,6 +125,7 @@ pub(super) fn compare_percentile(
         is_worse: after > before,
         is_uncertain: !is_real && !is_within_tolerance,
         is_suspect: !is_real && rise > suspect_from.max(allowed_by(tolerance)),
+        interval: None,
     };
     PercentileResult {
         change,

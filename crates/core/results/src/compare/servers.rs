@@ -71,6 +71,7 @@ fn change(name: String, unit: Unit, [before, after]: [f64; 2], margin: Margin) -
         is_worse: after > before,
         is_uncertain: false,
         is_suspect: false,
+        interval: None,
     })
 }
 

@@ -60,6 +60,7 @@ pub(super) fn proportion_change(
         is_worse: to > from,
         is_uncertain: is_suspect,
         is_suspect,
+        interval: None,
     })
 }
 

@@ -1,3 +1,4 @@
+mod builds;
 mod several_runs;
 mod verdicts;
 
@@ -499,6 +500,7 @@ fn the_headline_names_the_step_that_gained_the_most_time() {
         is_worse: true,
         is_uncertain: false,
         is_suspect: false,
+        interval: None,
     };
     let changes = [
         regression("p95 of shop/list", 0.016, 0.029),

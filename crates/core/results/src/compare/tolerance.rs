@@ -23,6 +23,9 @@ pub struct Tolerance {
 }
 
 impl Tolerance {
+    /// The default for two builds in one run, whose noise does not widen it.
+    pub(super) const OF_BUILDS: Self = Self { percent: Some(10.0), milliseconds: None };
+
     pub(crate) fn share(self) -> Option<f64> {
         self.percent.map(|percent| percent / 100.0)
     }

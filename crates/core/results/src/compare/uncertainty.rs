@@ -6,7 +6,7 @@ use crate::compare::measured::RunLatencies;
 use crate::compare::noise::REQUESTS_MIN;
 use crate::compare::percentiles::PercentileResult;
 use crate::status::RunStatus;
-use crate::{Change, Summary, short_percent};
+use crate::{Change, Summary, Totals, short_percent};
 
 /// Ends the reason for a suspect change.
 const SUSPECT_ADVICE: &str = "which may be chance; run the test longer";
@@ -59,10 +59,16 @@ impl Flaw {
             (summary.status != RunStatus::Completed, Self::Incomplete(summary.status)),
             (is_inconclusive, Self::Inconclusive),
             (summary.generator.limited, Self::Limited),
-            (summary.totals.has_only_failures(), Self::OnlyFailures),
-            (summary.totals.unanswered * 100 > summary.totals.requests, Self::Unanswered),
         ];
-        flaws.into_iter().find_map(|(applies, flaw)| applies.then_some(flaw))
+        let of_run = flaws.into_iter().find_map(|(applies, flaw)| applies.then_some(flaw));
+        of_run.or_else(|| Self::of_requests(&summary.totals))
+    }
+
+    pub(super) fn of_requests(totals: &Totals) -> Option<Self> {
+        if totals.has_only_failures() {
+            return Some(Self::OnlyFailures);
+        }
+        (totals.unanswered * 100 > totals.requests).then_some(Self::Unanswered)
     }
 
     /// A clause about `run`, such as "the first run".
@@ -84,7 +90,7 @@ impl<'a> Uncertainty<'a> {
     /// The first reason that applies. `originals` are the summaries including their warm-ups.
     pub(super) fn find(
         originals: [&'a Summary; 2],
-        [before, after]: &[RunLatencies<'a>; 2],
+        runs: &[RunLatencies<'a>; 2],
         medians: &[&'a PercentileResult],
         changes: &'a [Change],
     ) -> Option<Self> {
@@ -102,7 +108,15 @@ impl<'a> Uncertainty<'a> {
         if has_regression {
             return None;
         }
+        Self::of_metrics(runs, medians, changes)
+    }
 
+    /// The reason why the metrics of two sound runs without a regression do not rule one out.
+    pub(super) fn of_metrics(
+        [before, after]: &[RunLatencies<'a>; 2],
+        medians: &[&'a PercentileResult],
+        changes: &'a [Change],
+    ) -> Option<Self> {
         // A step without any response may be slower than anything that was measured.
         for step in &after.summary.steps {
             // `before.steps` has only the steps with measured latencies.

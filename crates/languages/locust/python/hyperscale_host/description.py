@@ -284,6 +284,8 @@ def launch_of(
 ) -> tuple[Any, Any]:
     """The settings of the other processes: those that are stored with the plan, and the private ones."""
     use, paths = code.use_of_master(), [str(it) for it in code.locustfiles]
+    if use and settings["has_two_builds"]:
+        raise Refusal(f"the locustfile needs a master for {use}, so it cannot run with --against")
     if use and not settings["has_coordinator"]:
         raise Refusal(f"the locustfile needs a master for {use}; add --watch, so that this command is one")
     launch = {name: settings[name] for name in ("has_coordinator", "has_own_verdict", "is_like_locust", "pace")}

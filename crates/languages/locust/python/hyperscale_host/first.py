@@ -113,9 +113,9 @@ class FirstProcess:
         """Decides whether this process is a master, and whether its workers are forked from it."""
         settings = self.settings
         is_local = bool(settings["processes"])
-        if parsed.processes or not is_local:
+        if parsed.processes or not is_local or settings["has_two_builds"]:
             parsed.master = True
-            settings["is_forked"] = is_local
+            settings["is_forked"] = is_local and not settings["has_two_builds"]
             return
 
         if settings["pace"] == "once" or (parsed.num_users == 1 and not has_shape):

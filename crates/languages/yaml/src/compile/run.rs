@@ -64,6 +64,7 @@ impl<'n> Compiler<'n> {
             cores: None,
             workers: None,
             searching: None,
+            build: None,
         }
     }
 

@@ -4,6 +4,7 @@
 
 mod moves;
 mod slow_leases;
+mod two_builds;
 
 use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};

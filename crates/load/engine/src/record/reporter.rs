@@ -12,6 +12,7 @@ use hyperscale_net::clock;
 use hyperscale_plan::Workflow;
 
 use crate::messages::CoreMessage;
+use crate::old_build::window_of_twin;
 use crate::record::strain::{CoreUsage, StrainMeter};
 use crate::record::window::OpenWindow;
 use crate::run::Run;
@@ -153,6 +154,12 @@ impl Reporter {
         };
         if stats.stats.requests() > 0 {
             run.extras.requested_at.set(Some(at));
+        }
+
+        if run.work.is_old_build() {
+            let abort = run.stop.aborted.borrow().as_ref().map(|(_, why)| why.clone());
+            let stats = Box::new(window_of_twin(stats, abort));
+            return CoreMessage::Window { window: closed.number, stats, ended_vus: Some(0) };
         }
 
         // A core that has ended sends its VUs separately from `stats`. They count only if the

@@ -10,7 +10,7 @@ use hyperscale_metrics::{
     TagWriter, Unit,
 };
 use hyperscale_net::clock;
-use hyperscale_plan::{CheckIndex, StepIndex};
+use hyperscale_plan::{Build, CheckIndex, StepIndex};
 
 use crate::policy::Policy;
 use crate::work::Work;
@@ -98,6 +98,9 @@ impl Sampler {
             test.tags.set(work.secrets.mask(name), work.secrets.mask(value));
         }
         describe(&mut test);
+        if let Some(build) = work.plan.build() {
+            test.tags.set(Build::TAG, build.as_str());
+        }
 
         let test = Arc::new(test);
         Some(Box::new(Self {

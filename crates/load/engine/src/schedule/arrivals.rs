@@ -15,6 +15,7 @@ use hyperscale_metrics::LoadCause;
 use hyperscale_net::clock;
 
 use crate::error::ExecutionError;
+use crate::old_build::Stagger;
 use crate::policy::tolerated_pause;
 use crate::schedule::alarm::Alarm;
 use crate::schedule::draws::NoRows;
@@ -44,6 +45,8 @@ impl VuPool {
 
         self.spread_load();
 
+        let stagger = Stagger::of(run.plan(), &self.load);
+        let mut last_due_at = None;
         let mut last_wake_up = None;
         let mut starts = 0u64;
         let mut has_reported_bound = false;
@@ -77,6 +80,10 @@ impl VuPool {
                 }
                 continue;
             };
+            // When a build stops going second, its next start must not seem to be late.
+            let due_at = stagger.map_or(due_at, |stagger| {
+                (due_at + stagger.delay_at(due.after)).max(last_due_at.unwrap_or(due_at))
+            });
             if due_at > now {
                 let wake_at = last_wake_up.map_or(due_at, |last| due_at.max(last + START_STEP));
                 tokio::select! {
@@ -98,6 +105,7 @@ impl VuPool {
             }
             self.start_or_drop(&mut schedule, &due, due_at, now, &begin);
             self.end_session_after(&due);
+            last_due_at = Some(due_at);
 
             next = schedule.next(run.clock.amount());
             starts += 1;

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hyperscale_plan::Build;
 use hyperscale_results::ChartPlan;
 
 use crate::live::counts::Counts;
@@ -108,6 +109,7 @@ pub(crate) struct Run {
     workflows: BTreeMap<String, Tags>,
     /// The names of the outcomes, in the order in which windows list their failure counts.
     pub(super) outcomes: Vec<String>,
+    is_paired: bool,
 }
 
 impl Run {
@@ -133,10 +135,19 @@ impl Run {
             steps,
             workflows: workflows.collect(),
             outcomes: plan.outcomes.clone(),
+            is_paired: plan.is_paired,
         }
     }
 
-    pub(super) fn step_tags(&self, step: &str) -> Tags {
+    pub(super) fn step_tags(&self, step: &str, build: Build) -> Tags {
+        let mut tags = self.planned_tags(step);
+        if self.is_paired {
+            tags.insert(Build::TAG.to_owned(), build.as_str().to_owned());
+        }
+        tags
+    }
+
+    fn planned_tags(&self, step: &str) -> Tags {
         if let Some(tags) = self.steps.get(step) {
             return tags.clone();
         }

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use hyperscale_plan::Build;
 use hyperscale_results::{ChartPlan, ChartWindow};
 
 use crate::live::batch::{AlreadySent, Batch, DatacenterStats, Run, StepStats, TagStats};
@@ -181,15 +182,26 @@ impl Second {
 
     /// Returns all steps, with their totals and their increase since the last call.
     fn take_steps(&mut self, run: &Run) -> Vec<StepStats> {
-        let mut totals = BTreeMap::<(&str, u16), Counts>::new();
-        for cell in self.windows.values().flat_map(|window| &window.cells) {
-            let total = totals.entry((&cell.step, cell.datacenter)).or_default();
-            total.add(&Counts::from_chart(cell, &run.outcomes));
+        let mut totals = BTreeMap::<(Build, &str, u16), Counts>::new();
+        for window in self.windows.values() {
+            for (build, cells) in [(Build::New, &window.cells), (Build::Old, &window.old_build)] {
+                for cell in cells {
+                    let total = totals.entry((build, &cell.step, cell.datacenter)).or_default();
+                    total.add(&Counts::from_chart(cell, &run.outcomes));
+                }
+            }
         }
 
         let mut steps = Vec::new();
-        for ((step, datacenter), total) in totals {
-            let previous = self.sent_steps.insert((step.to_owned(), datacenter), total.clone());
+        for ((build, step, datacenter), total) in totals {
+            let tags = run.step_tags(step, build);
+            // Backends identify a series by its step, and many have no place for further tags.
+            let step = match build {
+                Build::New => step.to_owned(),
+                Build::Old => format!("{step} (old build)"),
+            };
+
+            let previous = self.sent_steps.insert((step.clone(), datacenter), total.clone());
             let increase = match previous {
                 Some(previous) => total.increase_since(&previous),
                 None => total.clone(),
@@ -197,8 +209,7 @@ impl Second {
 
             let datacenter =
                 run.datacenters.get(usize::from(datacenter)).cloned().unwrap_or_default();
-            let tags = run.step_tags(step);
-            steps.push(StepStats { step: step.to_owned(), datacenter, tags, total, increase });
+            steps.push(StepStats { step, datacenter, tags, total, increase });
         }
         steps
     }

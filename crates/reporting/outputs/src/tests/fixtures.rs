@@ -21,6 +21,7 @@ pub(crate) const STARTED: u64 = 1_800_000_000_000;
 /// A plan whose test name, datacenter, and label need escaping in most formats.
 pub(crate) fn plan() -> ChartPlan {
     ChartPlan {
+        is_paired: false,
         job: JobId::from_parts(STARTED, 1),
         name: "Check out, fast".to_owned(),
         started: Some(WallTime(STARTED)),
@@ -64,6 +65,7 @@ pub(crate) fn window(second: u64, requests: u64) -> ChartWindow {
         iterations: requests,
     };
     ChartWindow {
+        old_build: Vec::new(),
         at_ms: second * 1_000,
         length_ms: 1_000,
         load: 5.0,

@@ -39,6 +39,7 @@ fn several_datacenters_have_rows_of_their_own_behind_all_others() {
     result.charts = hyperscale_results::Charts {
         datacenters: vec![share("eu"), share("us")],
         windows: vec![hyperscale_results::ChartWindow {
+            old_build: Vec::new(),
             at_ms: 0,
             length_ms: 1_000,
             load: 1.0,

@@ -1,0 +1,221 @@
+//! The comparison of a run that has sent its load to two builds.
+//!
+//! The metrics of the old build are nested in those of the run. This module turns them into a result
+//! of their own, so that the rules for two runs apply. Only the latencies of steps get [`paired`]
+//! rules.
+
+use std::time::Duration;
+
+use hyperscale_metrics::{
+    DatacenterMetrics, Histogram, OverdueClassifier, SparseHistogram, Stats, Unit,
+};
+use hyperscale_model::Verdict;
+use hyperscale_plan::{ComparisonTerms, Plan};
+
+use super::measured::{ComparedRun, RunLatencies, RunPair};
+use super::noise::Percentile;
+use super::paired::{self, SliceRatios};
+use super::percentiles::{self, PercentileResult};
+use super::spread::Spread;
+use super::tolerance::{Tolerance, ToleranceRange};
+use super::uncertainty::{Flaw, Uncertainty};
+use super::{Differences, accept, conclude, differences, responses};
+use crate::summary::{checks_of, never_ran, steps_of, totals_of};
+use crate::totals::{Latency, MetricSummary};
+use crate::{
+    AfterWarmup, Change, ClientVerdict, Comparison, EffectiveTest, JobResult, MismatchKind,
+    SeriesPoint, Summary, share,
+};
+
+const OLD_BUILD: &str = "the old build";
+
+/// Compares the builds of a run, if it has two, and lets that count in its verdict. `by_due` is the
+/// run's series with each request counted at the time at which it was due.
+pub(crate) fn compare_builds(result: &mut JobResult, by_due: &[SeriesPoint]) {
+    let Some(pairing) = result.plan.pairing() else { return };
+    let old = OldBuild::of(result, &pairing.plan, by_due);
+    let comparison = compare(&old, result, &pairing.terms);
+
+    let summary = &mut result.summary;
+    if comparison.is_worse {
+        summary.add_client_verdict(ClientVerdict::worse(OLD_BUILD, comparison.reason()));
+    } else if let Some(reason) = &comparison.inconclusive {
+        let reason = format!("against {OLD_BUILD}, {reason}");
+        let is_alarming = comparison.is_alarming();
+        summary.add_client_verdict(ClientVerdict::NotCompared { reason, is_alarming });
+    }
+    summary.comparison = Some(comparison);
+}
+
+/// What the old build has done, in the form of a run.
+struct OldBuild {
+    run: JobResult,
+    /// The reason, if the test has ended its load early.
+    abort: Option<String>,
+}
+
+impl OldBuild {
+    fn of(new: &JobResult, plan: &Plan, by_due: &[SeriesPoint]) -> Self {
+        let nested = || new.series.iter().filter_map(|point| point.stats.old_build.as_deref());
+        let reported = sum(nested().map(|old| &old.stats)).to_sparse();
+        let duration = Duration::from_millis(new.summary.duration_ms);
+        let overdue = OverdueClassifier::of(&reported, duration, &plan.thresholds, plan.names());
+
+        let of_old_build = |point: &SeriesPoint| {
+            let old = point.stats.old_build.as_deref();
+            let mut stats = old.map(|old| old.stats.clone()).unwrap_or_default();
+            overdue.classify(&mut stats);
+            SeriesPoint { stats, ..point.without_stats() }
+        };
+        let series: Vec<_> = new.series.iter().map(of_old_build).collect();
+        let totals = sum(series.iter().map(|point| &point.stats));
+
+        let mut run = JobResult::of_series(summary_of(&new.summary, plan, &totals), plan, series);
+        run.workflow_starts_ms.clone_from(&new.workflow_starts_ms);
+        run.idle.clone_from(&new.idle);
+        let by_due: Vec<_> = by_due.iter().map(of_old_build).collect();
+        run.summary.after_warmup = AfterWarmup::of(&run, &by_due);
+        Self { run, abort: nested().find_map(|old| old.abort.clone()) }
+    }
+
+    /// The reason why this build's latencies are no reference for those of the `new` one.
+    fn flaw(&self, new: &Summary) -> Option<String> {
+        let totals = &self.run.summary.totals;
+        let extra_dropped = totals.dropped.saturating_sub(new.totals.dropped);
+        let due = totals.iterations + totals.iterations_cut + totals.dropped;
+
+        if let Some(abort) = &self.abort {
+            Some(format!("the test has stopped for {OLD_BUILD}: {abort}"))
+        } else if totals.requests == 0 && new.totals.requests > 0 {
+            Some(format!("{OLD_BUILD} got no request"))
+        } else if let Some(flaw) = Flaw::of_requests(totals) {
+            Some(flaw.in_words(OLD_BUILD))
+        } else if extra_dropped * 100 > due {
+            Some(format!("{OLD_BUILD} missed {} of its iterations", share(totals.dropped, due)))
+        } else {
+            None
+        }
+    }
+}
+
+fn sum<'a>(all: impl Iterator<Item = &'a Stats<SparseHistogram>>) -> Stats<Histogram> {
+    let mut total = Stats::default();
+    all.for_each(|stats| total.merge(stats));
+    total
+}
+
+/// The summary of the run, with the measurements of the old build.
+fn summary_of(new: &Summary, plan: &Plan, stats: &Stats<Histogram>) -> Summary {
+    let duration = Duration::from_millis(new.duration_ms);
+    Summary {
+        test: Some(EffectiveTest::of(new.job, plan, &stats.origins)),
+        verdict: Verdict::NotEvaluated,
+        never_ran: never_ran(plan, stats),
+        totals: totals_of(stats),
+        lag_us: Latency::of(&stats.lag),
+        steps: steps_of(plan, stats, |_| duration),
+        checks: checks_of(plan, stats),
+        metrics: MetricSummary::all(
+            plan,
+            DatacenterMetrics { datacenter: "", stats, vus: 0 },
+            duration,
+        ),
+        ..new.clone()
+    }
+}
+
+fn compare(old: &OldBuild, new: &JobResult, terms: &ComparisonTerms) -> Comparison {
+    let given = terms.tolerance.as_deref().map(str::parse::<Tolerance>).transpose();
+    let tolerance = given.ok().flatten().unwrap_or(Tolerance::OF_BUILDS);
+    let range = tolerance.range();
+
+    let pair = RunPair::of(ComparedRun::Result(&old.run), ComparedRun::Result(new));
+    let runs = pair.latencies();
+    let mut latencies = percentiles::compare_steps(&runs, Some(tolerance), &[]);
+    SliceRatios::of([&old.run, new], &pair.renames).revise_medians(&mut latencies, &runs[0], range);
+
+    // A build that refuses a request is faster than one that serves it, so such times say nothing.
+    let changed_responses = responses::changed_responses(pair.summaries.each_ref());
+    latencies.retain(|result| !changed_responses.contains_key(&result.step));
+    let Differences { mut changes, mut mismatches } =
+        differences(&runs, &latencies, range.max, range, Spread::default());
+    if !changed_responses.is_empty() {
+        let is_of_step = |change: &Change| latencies.iter().any(|it| it.change.name == change.name);
+        changes.retain(|change| change.unit != Unit::SECONDS || is_of_step(change));
+    }
+    let has_only_other_responses = latencies.is_empty() && !changed_responses.is_empty();
+    mismatches.extend(changed_responses.into_values().map(|change| change.mismatch));
+
+    let inconclusive = match given {
+        Err(error) => Some(format!("the tolerance is invalid: {error}")),
+        Ok(_) => flaw(old, &new.summary, &changes),
+    };
+    let has_regression = changes.iter().any(Change::is_regression);
+    let inconclusive = inconclusive.or_else(|| {
+        let is_decided = has_regression || has_only_other_responses;
+        if is_decided { None } else { uncertainty(&runs, &latencies, &changes, range) }
+    });
+
+    let mut comparison = Comparison {
+        is_worse: has_regression && inconclusive.is_none(),
+        inconclusive,
+        tolerance: range.max,
+        tolerance_seconds: tolerance.seconds(),
+        conditions: conditions(&old.run.summary, &new.summary),
+        changes,
+        mismatches,
+        is_paired: true,
+        ..Comparison::between(new.summary.job, &runs[1])
+    };
+    conclude(&mut comparison);
+    let accepted = MismatchKind::ALL.into_iter();
+    let accepted = accepted.filter(|kind| terms.accepted.iter().any(|name| name == kind.as_str()));
+    accept(&mut comparison, &accepted.collect::<Vec<_>>());
+    comparison
+}
+
+/// The reason why the run allows no conclusion, even if a metric got worse.
+fn flaw(old: &OldBuild, new: &Summary, changes: &[Change]) -> Option<String> {
+    let of_new_build = match Flaw::of(new) {
+        // Failures of the new build count as a regression, not as a flaw.
+        Some(Flaw::OnlyFailures | Flaw::Unanswered)
+            if changes.iter().any(Change::is_regression) =>
+        {
+            None
+        }
+        Some(flaw @ (Flaw::OnlyFailures | Flaw::Unanswered)) => {
+            Some(flaw.in_words("the new build"))
+        }
+        Some(flaw) => return Some(flaw.in_words("the run")),
+        None => None,
+    };
+    old.flaw(new).or(of_new_build)
+}
+
+/// The reason why a regression is not ruled out.
+fn uncertainty(
+    runs: &[RunLatencies<'_>; 2],
+    latencies: &[PercentileResult],
+    changes: &[Change],
+    range: ToleranceRange,
+) -> Option<String> {
+    let new = runs[1].summary;
+    let warmup_ms = new.after_warmup.as_ref().map_or(0, |after| after.warmup_ms);
+    let measured = Duration::from_millis(new.duration_ms.saturating_sub(warmup_ms));
+
+    let medians: Vec<_> = latencies.iter().filter(|it| it.percentile == Percentile::P50).collect();
+    paired::undecided_reason(changes, range, measured)
+        .or_else(|| Some(Uncertainty::of_metrics(runs, &medians, changes)?.in_words()))
+}
+
+/// Names the servers of both builds.
+fn conditions(old: &Summary, new: &Summary) -> Vec<String> {
+    let [old, new] = [old, new].map(|run| run.test.as_ref().and_then(EffectiveTest::targets_text));
+    match old.zip(new) {
+        Some((old, new)) if old == new => {
+            vec![format!("both builds are the same server, {new}, so this only measures the noise")]
+        }
+        Some((old, new)) => vec![format!("old build: {old}; new build: {new}")],
+        None => Vec::new(),
+    }
+}

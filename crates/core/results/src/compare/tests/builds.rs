@@ -1,0 +1,132 @@
+//! Runs with two builds, on a machine whose speed changes.
+
+use std::time::Duration;
+
+use hyperscale_metrics::{
+    Histogram, OldBuildStats, Recorder, Sample, SparseHistogram, Stats, StepIndex,
+};
+use hyperscale_model::{Outcome, SplitMix, Verdict};
+use hyperscale_plan::{ComparisonTerms, Secrets};
+
+use crate::compare::compare_builds;
+use crate::summary::{steps_of, totals_of};
+use crate::{Comparison, JobResult, SeriesPoint, sample};
+
+/// How a build responds to the second of two steps.
+#[derive(Clone, Copy)]
+struct Pay {
+    slowdown: f64,
+    outcome: Outcome,
+    status: u16,
+}
+
+const USUAL: Pay = Pay { slowdown: 1.0, outcome: Outcome::Ok, status: 200 };
+const REFUSING: Pay = Pay { slowdown: 0.1, outcome: Outcome::Http5xx, status: 503 };
+
+/// One second of 20 iterations. Each latency varies by up to `jitter`, as a logarithm.
+fn second(pay: Pay, machine: f64, jitter: f64, random: &mut SplitMix) -> Stats<SparseHistogram> {
+    let mut recorder = Recorder::new(2, 0);
+    for _ in 0..20 {
+        for (step, Pay { slowdown, outcome, status }) in [(0, USUAL), (1, pay)] {
+            let own = (jitter * (2.0 * random.unit() - 1.0)).exp();
+            let latency = Duration::from_secs_f64(0.02 * slowdown * machine * own);
+            let sample = Sample {
+                outcome,
+                status: Some(status),
+                latency,
+                service_time: latency,
+                first_byte: None,
+                connect: None,
+                tls: None,
+                bytes_in: 100,
+                bytes_out: 100,
+            };
+            recorder.request(StepIndex(step), &sample);
+        }
+        recorder.iteration(false);
+    }
+    recorder.take()
+}
+
+/// A run of 40 s with a tolerance of 5%. The machine is up to three times slower in each second.
+fn run([old, new]: [Pay; 2], jitter: f64, seed: u64, accepted: &[&str]) -> JobResult {
+    let mut result = sample::result();
+    let accepted = accepted.iter().map(|kind| (*kind).to_owned()).collect();
+    let terms = ComparisonTerms { tolerance: Some("5%".to_owned()), accepted };
+    let old_build = (result.plan.clone(), Secrets::default());
+    result.plan.pair_with(&mut Secrets::default(), old_build, terms).unwrap();
+
+    let mut random = SplitMix::new(seed);
+    let mut totals = Stats::<Histogram>::default();
+    let blank = result.series[0].without_stats();
+    result.series.clear();
+    for number in 0..40 {
+        let machine = 1.0 + 2.0 * random.unit();
+        let mut stats = second(new, machine, jitter, &mut random);
+        let old = second(old, machine, jitter, &mut random);
+        stats.old_build = Some(Box::new(OldBuildStats { stats: old, abort: None }));
+        totals.merge(&stats);
+        result.series.push(SeriesPoint { at_ms: number * 1_000, stats, ..blank.clone() });
+    }
+
+    let summary = &mut result.summary;
+    (summary.verdict, summary.partial, summary.duration_ms) = (Verdict::Passed, false, 40_000);
+    summary.totals = totals_of(&totals);
+    summary.steps = steps_of(&result.plan, &totals, |_| Duration::from_secs(40));
+    summary.checks.clear();
+    summary.metrics.clear();
+
+    let by_due = result.series.clone();
+    compare_builds(&mut result, &by_due);
+    result
+}
+
+fn comparison(result: &JobResult) -> &Comparison {
+    result.summary.comparison.as_ref().unwrap()
+}
+
+#[test]
+fn noise_that_hits_both_builds_hides_no_regression_and_causes_none() {
+    for seed in 0..10 {
+        let equal = run([USUAL, USUAL], 0.2, seed, &[]);
+        let slower = run([USUAL, Pay { slowdown: 1.1, ..USUAL }], 0.2, seed, &[]);
+
+        assert_eq!(equal.summary.verdict, Verdict::Passed, "{}", comparison(&equal).in_words());
+        assert_eq!(slower.summary.verdict, Verdict::Failed, "{}", comparison(&slower).in_words());
+    }
+}
+
+#[test]
+fn the_interval_contains_the_true_change_nine_times_in_ten() {
+    let contains_truth = |seed: &u64| {
+        let result = run([USUAL, Pay { slowdown: 1.2, ..USUAL }], 0.5, *seed, &[]);
+        let mut changes = comparison(&result).changes.iter();
+        let change = changes.find(|change| change.name == "typical latency of browse/pay").unwrap();
+        change.interval.is_some_and(|interval| (interval.low..interval.high).contains(&0.2))
+    };
+
+    let hits = (0..60).filter(contains_truth).count();
+
+    assert!((48..60).contains(&hits), "{hits} of 60");
+}
+
+#[test]
+fn an_interval_that_contains_the_tolerance_asks_for_a_longer_run() {
+    let result = run([USUAL, USUAL], 2.5, 1, &[]);
+
+    let reason = result.summary.inconclusive.as_deref().unwrap();
+    assert_eq!(result.summary.verdict, Verdict::Inconclusive);
+    assert!(reason.contains("the tolerance of 5 %; a run of about "), "{reason}");
+}
+
+#[test]
+fn errors_fail_the_new_build_but_make_the_old_one_incomparable() {
+    let new_refuses = run([USUAL, REFUSING], 0.2, 1, &[]);
+    let old_refuses = run([REFUSING, USUAL], 0.2, 1, &[]);
+    let accepted = run([REFUSING, USUAL], 0.2, 1, &["steps"]);
+
+    assert!(comparison(&new_refuses).headline.starts_with("WORSE: error rate"));
+    assert!(comparison(&old_refuses).headline.starts_with("NOT COMPARABLE: the responses of"));
+    let verdicts = [new_refuses, old_refuses, accepted].map(|result| result.summary.verdict);
+    assert_eq!(verdicts, [Verdict::Failed, Verdict::Inconclusive, Verdict::Passed]);
+}
