@@ -5,6 +5,7 @@ import signal
 import sys
 from types import FrameType
 
+from .builds import suite as builds
 from .causes import experiments
 from .causes import suite as causes
 from .errors import suite as errors
@@ -30,6 +31,7 @@ SUITES = {
     "probes": probes,
     "errors": errors,
     "sentences": sentences,
+    "builds": builds,
     "causes": causes,
     "experiments": experiments,
     "failover": failover,

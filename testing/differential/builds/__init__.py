@@ -1,0 +1,1 @@
+"""Compares two builds of a real service in one run, on a busy machine."""
