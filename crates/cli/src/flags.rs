@@ -1,5 +1,6 @@
 //! Flags that several commands share. Those of one command are in its file.
 
+pub(crate) mod address;
 pub(crate) mod adjust;
 pub(crate) mod bandwidth;
 pub(crate) mod gate;

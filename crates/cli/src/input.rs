@@ -1,6 +1,5 @@
 //! Reading tests.
 
-pub(crate) mod against;
 mod basic_auth;
 pub(crate) mod drafts;
 pub(crate) mod importing;

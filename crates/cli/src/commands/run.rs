@@ -67,7 +67,7 @@ pub(crate) struct RunArgs {
 pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
     // This refuses a comparison only for `--smoke`, which sends too few requests for one.
     refuse_comparison(&args.load, &args.outputs)?;
-    args.outputs.move_terms_to(&mut args.load)?;
+    args.load.comparison = args.outputs.take_terms(&args.load.against)?;
     // In a local run, a script's VUs get all environment variables, not only those that are named.
     args.load.script.behavior.is_local = args.platform.on.is_none();
     // `Attended` means that this command stays with a locustfile's test until it ends.

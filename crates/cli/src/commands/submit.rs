@@ -57,7 +57,7 @@ pub(crate) struct SubmitArgs {
 pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     // This refuses a comparison only for `--smoke`, which sends too few requests for one.
     refuse_comparison(&args.load, &args.outputs)?;
-    args.outputs.move_terms_to(&mut args.load)?;
+    args.load.comparison = args.outputs.take_terms(&args.load.against)?;
     let Some(source) = suite::single_source(&args.sources) else {
         args.load.usage = LocustfileMode::Attended;
         args.load.live_control = LiveControl::Unavailable;

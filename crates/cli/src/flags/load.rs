@@ -5,12 +5,12 @@ use std::path::PathBuf;
 
 use hyperscale_plan::ComparisonTerms;
 
+use crate::flags::address::Against;
 use crate::flags::adjust::AdjustArgs;
 use crate::flags::given::GivenFlags;
 use crate::flags::locust::{LocustfileArgs, LocustfileMode};
 use crate::flags::observe::ObserveArgs;
 use crate::flags::values;
-use crate::input::against::Against;
 
 /// The load of a test. For a file, these flags override its values.
 #[derive(Debug, Clone, Default, clap::Args)]

@@ -10,7 +10,7 @@ use hyperscale_runner::frontend::{ProgressStyle, ViewOptions};
 use hyperscale_runner::outputs::baseline::{Baseline, BaselineOptions};
 
 use crate::console::style::disables_colors;
-use crate::flags::load::LoadArgs;
+use crate::flags::address::Against;
 use crate::flags::values::ValueError;
 
 /// Flags for results.
@@ -73,10 +73,10 @@ impl OutputArgs {
             || !self.accept.accept.is_empty()
     }
 
-    /// Passes `--tolerance` and `--accept` to a run with two builds, which needs no baseline.
-    pub(crate) fn move_terms_to(&mut self, load: &mut LoadArgs) -> Result<(), Failure> {
-        if load.against.is_empty() {
-            return Ok(());
+    /// Takes `--tolerance` and `--accept` for a run with two builds, so that they turn on no baseline.
+    pub(crate) fn take_terms(&mut self, against: &[Against]) -> Result<ComparisonTerms, Failure> {
+        if against.is_empty() {
+            return Ok(ComparisonTerms::default());
         }
         if self.baseline.is_some() || self.baseline_runs.is_some() {
             return Err(Failure::invalid(
@@ -84,12 +84,10 @@ impl OutputArgs {
             ));
         }
 
-        let ComparisonTerms { tolerance, accepted } = &mut load.comparison;
-        if let Some(given) = self.tolerance.take() {
-            *tolerance = Some(given.to_string());
-        }
-        accepted.extend(self.accept.accept.drain(..).map(|kind| kind.as_str().to_owned()));
-        Ok(())
+        Ok(ComparisonTerms {
+            tolerance: self.tolerance.take().map(|tolerance| tolerance.to_string()),
+            accepted: self.accept.accept.drain(..).map(|kind| kind.as_str().to_owned()).collect(),
+        })
     }
 
     /// The files and folders of `--baseline`.

@@ -3,13 +3,13 @@
 //! Flags reach a YAML test as overrides of the form `PATH=VALUE`, like those of `--set`. For a URL,
 //! a test file is generated, so that the same compiler checks it.
 
+mod against;
 mod from_url;
 mod load_flags;
 mod settings;
 mod test_file;
 
 use std::collections::BTreeSet;
-use std::net::Ipv4Addr;
 use std::path::Path;
 
 use hyperscale_locust::is_locustfile;
@@ -24,35 +24,12 @@ use self::load_flags::{has_load_flags, load_override, replaced_load_warning};
 pub(crate) use self::settings::parse_headers;
 use self::settings::{TestKind, setting_overrides};
 pub(crate) use self::test_file::{TestFile, is_test_run};
+use crate::flags::address::as_url;
 use crate::flags::load::LoadArgs;
 use crate::flags::locust::LocustfileArgs;
-use crate::input::against;
 use crate::input::request_aliases::alias_warning;
 use crate::input::smoke::reduce_to_smoke_run;
 use crate::k6;
-
-/// Returns the URL that an argument names, or `None` for a file. The scheme is optional if the rest
-/// is clearly an address, as in `localhost:8080/shop` or `:8080`.
-pub(super) fn as_url(source: &str) -> Option<String> {
-    if source.starts_with("http://") || source.starts_with("https://") {
-        return Some(source.to_owned());
-    }
-
-    let authority = source.split(['/', '?']).next().unwrap_or_default();
-    let host = match authority.rsplit_once(':') {
-        // Accept out-of-range ports, so that the error is about the URL.
-        Some((host, port)) if !port.is_empty() && port.bytes().all(|b| b.is_ascii_digit()) => host,
-        _ if authority == "localhost" || authority.parse::<Ipv4Addr>().is_ok() => authority,
-        _ => return None,
-    };
-    if Path::new(source).exists() {
-        return None;
-    }
-
-    let host = if host.is_empty() { "localhost" } else { host };
-    let port_and_path = &source[authority.rfind(':').unwrap_or(authority.len())..];
-    Some(format!("http://{host}{port_and_path}"))
-}
 
 /// Compiles `text` as if it were a file in `directory`.
 pub(crate) fn compile_text(text: &str, name: &str, directory: &Path) -> Result<Compiled, Failure> {

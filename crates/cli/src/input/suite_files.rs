@@ -8,8 +8,9 @@ use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_system::paths::{comparison_key, with_slashes};
 use hyperscale_yaml::FileRole;
 
-use super::source::{TestFile, as_url};
+use super::source::TestFile;
 use crate::console::print::say;
+use crate::flags::address::as_url;
 use crate::flags::load::LoadArgs;
 
 /// Subfolders are searched to this depth, because symbolic links can form a cycle.

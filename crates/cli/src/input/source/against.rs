@@ -8,37 +8,9 @@ use hyperscale_yaml::Compiled;
 use url::Url;
 
 use crate::console::print::say;
+use crate::flags::address::{Against, as_url};
 use crate::flags::load::LoadArgs;
 use crate::flags::locust::LocustfileMode;
-use crate::input::source::as_url;
-
-/// A value of `--against`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Against {
-    /// The address of the old build.
-    Url(String),
-    /// A variable that has another value for the old build.
-    Variable { name: String, value: String },
-}
-
-/// A value of `--against` has neither form.
-#[derive(Debug, thiserror::Error)]
-#[error("expected the URL of the old build, such as http://old.test:8080, or NAME=VALUE")]
-pub(crate) struct InvalidAgainst;
-
-impl Against {
-    pub(crate) fn parse(text: &str) -> Result<Self, InvalidAgainst> {
-        let is_name = |name: &str| {
-            !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || "_-".contains(c))
-        };
-        match text.split_once('=') {
-            Some((name, value)) if is_name(name) => {
-                Ok(Self::Variable { name: name.to_owned(), value: value.to_owned() })
-            }
-            Some(_) | None => as_url(text).map(Self::Url).ok_or(InvalidAgainst),
-        }
-    }
-}
 
 /// Compiles a test for both builds. `compile` does so for one, from a source and its flags.
 pub(super) fn compile_builds(
