@@ -130,13 +130,14 @@ fn compare(old: &OldBuild, new: &JobResult, terms: &ComparisonTerms) -> Comparis
     let range = tolerance.range();
 
     let pair = RunPair::of(ComparedRun::Result(&old.run), ComparedRun::Result(new));
-    let runs = pair.latencies();
-    let mut latencies = percentiles::compare_steps(&runs, Some(tolerance), &[]);
-    SliceRatios::of([&old.run, new], &pair.renames).revise_medians(&mut latencies, &runs[0], range);
+    let mut runs = pair.latencies();
 
     // A build that refuses a request is faster than one that serves it, so such times say nothing.
     let changed_responses = responses::changed_responses(pair.summaries.each_ref());
-    latencies.retain(|result| !changed_responses.contains_key(&result.step));
+    runs[0].steps.retain(|step, _| !changed_responses.contains_key(step));
+
+    let mut latencies = percentiles::compare_steps(&runs, Some(tolerance), &[]);
+    SliceRatios::of([&old.run, new], &pair.renames).revise_medians(&mut latencies, &runs[0], range);
     let Differences { mut changes, mut mismatches } =
         differences(&runs, &latencies, range.max, range, Spread::default());
     if !changed_responses.is_empty() {

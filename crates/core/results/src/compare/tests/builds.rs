@@ -126,7 +126,8 @@ fn errors_fail_the_new_build_but_make_the_old_one_incomparable() {
     let accepted = run([REFUSING, USUAL], 0.2, 1, &["steps"]);
 
     assert!(comparison(&new_refuses).headline.starts_with("WORSE: error rate"));
-    assert!(comparison(&old_refuses).headline.starts_with("NOT COMPARABLE: the responses of"));
+    let headline = &comparison(&old_refuses).headline;
+    assert!(headline.starts_with("NOT COMPARABLE: the responses of"), "{headline}");
     let verdicts = [new_refuses, old_refuses, accepted].map(|result| result.summary.verdict);
     assert_eq!(verdicts, [Verdict::Failed, Verdict::Inconclusive, Verdict::Passed]);
 }
