@@ -36,7 +36,7 @@ fn a_spike_does_not_end_where_it_turns_into_an_overload() {
 
     let spike =
         found.iter().find(|it| it.starts_with("Latency spiked at +00:10")).expect("a spike");
-    assert!(spike.contains("until +00:17"), "{found:?}");
+    assert!(spike.contains("until +00:18"), "{found:?}");
     assert!(found.iter().any(|it| it.starts_with("Overload at +00:14")), "{found:?}");
 }
 
