@@ -21,9 +21,9 @@ function changeValue(unit, value) {
 }
 
 /** @param {Change} change */
-function intervalText({ before, after, interval }) {
+function intervalCell({ before, after, interval }) {
   const signed = (/** @type {number} */ fraction) => `${fraction < 0 ? "−" : "+"}${Math.abs(fraction * 100).toFixed(1)} %`;
-  return interval ? `${signed(after / before - 1)} (${signed(interval.low)} to ${signed(interval.high)})` : "";
+  return interval ? [signed(after / before - 1), " ", h("span.interval", `(${signed(interval.low)} to ${signed(interval.high)})`)] : "";
 }
 
 /** @param {Change[]} changes @param {boolean} isPaired */
@@ -36,7 +36,7 @@ function changeTable(changes, isPaired) {
     ["metric", "", (/** @type {Change} */ { name }) => rowHead(coded(name))],
     [isPaired ? "old build" : "baseline", "n", (/** @type {Change} */ { unit, before }) => changeValue(unit, before)],
     [isPaired ? "new build" : "this run", "n", (/** @type {Change} */ { unit, after }) => changeValue(unit, after)],
-    ...(changes.some(({ interval }) => interval) ? [["change (90 % interval)", "n", intervalText]] : []),
+    ...(changes.some(({ interval }) => interval) ? [[["change ", h("span.interval", "(90 % interval)")], "n", intervalCell]] : []),
     [unseen("verdict"), "", verdictOf],
   ], changes);
 }

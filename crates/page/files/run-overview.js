@@ -112,7 +112,8 @@ export class OverviewChart {
     shadeWarmup(chart, view);
     chart.text(title, 0, ROW_TITLE_HEIGHT / 2, { tone: "ink", weight: 600 });
     const hasOldBuild = this.#oldPoints.length > 0 && !row.isShared;
-    const lines = [hasOldBuild && "thin: old build", planned && "dashed: planned"].filter(Boolean).join(", ");
+    // A phone has room for only one legend beside the title.
+    const lines = hasOldBuild ? "thin: old build" : planned && "dashed: planned";
     const legend = threshold ? "threshold " + label(threshold) : lines;
     if (legend) chart.text(legend, chart.width, ROW_TITLE_HEIGHT / 2, { tone: threshold ? "bad" : "quiet", align: "right" });
     chart.across(low, { tone: "rule" });

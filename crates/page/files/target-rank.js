@@ -60,7 +60,7 @@ function isMainSeries(server, { name, title, unit, is_chosen: isChosen, values }
 
 /** @param {Server} server @param {string[]} findings @returns {ChartRow[]} */
 function serverRows(server, findings) {
-  const panel = server.software ? `${server.name} (${server.software})` : server.name,
+  const panel = server.software && server.software !== server.name ? `${server.name} (${server.software})` : server.name,
     published = server.series.filter(({ title }) => !title),
     order = rankedSeries(Object.fromEntries(published.map(({ name, values }) => [name, values])), findings),
     all = [...server.series.filter(({ title }) => title), ...published.toSorted((a, b) => order.indexOf(a.name) - order.indexOf(b.name))];
