@@ -4,10 +4,9 @@
 const { pbkdf2Sync } = require("node:crypto");
 const http = require("node:http");
 
-const ROUNDS = { "/list": 6_000, "/search": 8_000, "/order": 10_000 };
-const [port, ...factors] = process.argv.slice(2).map(Number);
+const [port, list, search, order] = process.argv.slice(2).map(Number);
+const rounds = new Map([["/list", 6_000 * list], ["/search", 8_000 * search], ["/order", 10_000 * order]]);
 
 http.createServer((request, response) => {
-  const factor = factors[Object.keys(ROUNDS).indexOf(request.url)];
-  response.end(pbkdf2Sync("password", "salt", Math.round(ROUNDS[request.url] * factor), 32, "sha256"));
+  response.end(pbkdf2Sync("password", "salt", Math.round(rounds.get(request.url ?? "") ?? 1), 32, "sha256"));
 }).listen(port, "127.0.0.1");

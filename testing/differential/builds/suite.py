@@ -8,6 +8,7 @@ import socket
 import sys
 import tempfile
 from collections import Counter
+from functools import partial
 from pathlib import Path
 from random import Random
 
@@ -22,8 +23,9 @@ TOLERANCE = "--tolerance=5%"
 EQUAL, ONE_SLOWER, ALL_SLOWER = "equal builds", "one step is slower", "all steps are slower"
 # The kind of a case is given by its seed, so 180 seeds have 100, 40, and 40 of them.
 KINDS = [EQUAL, ONE_SLOWER, EQUAL, ALL_SLOWER, EQUAL, ONE_SLOWER, EQUAL, ALL_SLOWER, EQUAL]
-VERDICTS = {0: "passed", 99: "worse", 115: "inconclusive"}
+VERDICTS: dict[int | None, str] = {0: "passed", 99: "worse", 115: "inconclusive"}
 BASELINE_RUNS = 5
+STAGGER = 3
 
 BUSY_LOOP = """
 import random, sys, time
@@ -56,7 +58,7 @@ def run(options: argparse.Namespace) -> bool:
         first_seed = options.cases[0]
         loops = [Program(summaries, sys.executable, "-c", BUSY_LOOP, f"{first_seed}/{n}") for n in range(options.loops)]
         try:
-            campaign.run(options.cases, lambda seed, folder: examine(options, seed, folder, summaries), options.at_once, 3)
+            campaign.run(options.cases, partial(examine, options, summaries), options.at_once, STAGGER)
         finally:
             for loop in loops:
                 loop.stop(signal.SIGKILL)
@@ -66,7 +68,7 @@ def run(options: argparse.Namespace) -> bool:
     return campaign.finish()
 
 
-def examine(options: argparse.Namespace, seed: int, folder: Path, summaries: Path) -> CaseResult:
+def examine(options: argparse.Namespace, summaries: Path, seed: int, folder: Path) -> CaseResult:
     kind = kind_of(seed)
     slower = {EQUAL: [], ONE_SLOWER: [Random(seed).choice(STEPS)], ALL_SLOWER: STEPS}[kind]
     old_port, new_port = free_port(), free_port()
