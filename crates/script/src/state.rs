@@ -49,6 +49,9 @@ pub(crate) struct VuState {
     pub(crate) memory_limit: usize,
     /// Set when the current call reaches a memory limit, inside or outside of QuickJS.
     pub(crate) ran_out_of_memory: Cell<bool>,
+    /// The seed of `Math.random()` for the next call, unless the script has chosen its own.
+    pub(crate) next_seed: Cell<Option<u64>>,
+    pub(crate) has_own_seed: Cell<bool>,
     /// Reserving more bytes than this triggers a garbage collection.
     gc_threshold: Cell<usize>,
 
@@ -114,6 +117,8 @@ impl VuState {
             reserved_bytes: Rc::default(),
             memory_limit,
             ran_out_of_memory: Cell::new(false),
+            next_seed: Cell::new(None),
+            has_own_seed: Cell::new(false),
             gc_threshold: Cell::new(GC_THRESHOLD_MIN),
 
             // This is the zero of the clock for the script's timers and group durations.

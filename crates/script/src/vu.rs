@@ -15,7 +15,7 @@ use crate::entry_points::EntryPoints;
 use crate::event_loop::settle;
 use crate::native::{parse_json, take_out_of_memory};
 use crate::program::Limits;
-use crate::running::Termination;
+use crate::running::{Termination, seed_random};
 use crate::shared_json::SharedJson;
 use crate::state::{CachedArgument, VuState};
 use crate::tags::{CallTags, Tags};
@@ -186,6 +186,12 @@ impl Vu {
         self.start_export_call(function, argument, wants_result, Some(Box::new(digits)))
     }
 
+    /// Seeds `Math.random()` for the next call, unless the script has called `randomSeed()`.
+    pub fn seed_next_call(&mut self, seed: u64) {
+        let state = self.context.state();
+        state.next_seed.set((!state.has_own_seed.get()).then_some(seed));
+    }
+
     fn start_export_call(
         &mut self,
         function: &str,
@@ -220,6 +226,9 @@ impl Vu {
 
         let state = Rc::clone(self.context.state());
         let task = self.context.new_task(compute_time_max, move |ctx| {
+            if let Some(seed) = state.next_seed.take() {
+                seed_random(ctx, seed);
+            }
             let result = work(ctx).catch(ctx).map_err(Thrown::from_caught);
             if take_out_of_memory() {
                 state.ran_out_of_memory.set(true);

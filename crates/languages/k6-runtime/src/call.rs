@@ -78,6 +78,10 @@ pub(crate) async fn call_script(
     let limit_hit_before = vu.iteration.limit;
     // The script reads these numbers, for example as `__VU` and `__ITER`.
     script.host.position.set(script_position(vu, op));
+    // Two builds must get the same random values, whichever of their VUs runs an iteration.
+    if vu.run.plan().build().is_some() {
+        script.js.seed_next_call(vu.random.next_u64());
+    }
     let result = match begin_call(&mut script, op, argument.unwrap_or(CallArgument::Undefined)) {
         // Boxed, so that these rare cases do not make every call's future larger.
         Ok(()) if matches!(part, ScriptPart::Setup | ScriptPart::Teardown) => {

@@ -24,6 +24,8 @@ use crate::supervisor::supervise;
 
 /// A longer line of Python's output is split.
 const LOG_LINE_BYTES_MAX: u64 = 16 << 10;
+/// Sets the seed that the processes of two builds share apart from the engine's own seeds.
+const SEED_OF_PROCESS: u64 = 3;
 
 /// The user classes of a core share a process if they have the same key.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -93,6 +95,10 @@ fn spawn_python(
     entries.insert("is_replacement".to_owned(), is_replacement.into());
     entries.extend(private.as_object().cloned().unwrap_or_default());
     entries.insert("home".to_owned(), home_name(run).into());
+    if run.plan().build().is_some() {
+        let first_vu = run.slice.global(0).unwrap_or(0);
+        entries.insert("seed".to_owned(), run.seed_of(first_vu, SEED_OF_PROCESS).into());
+    }
 
     // Python writes either to the worker's standard output, or through a pipe to the test's log.
     // Only a local test of `hyperscale locust` shares the standard output.

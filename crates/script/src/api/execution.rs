@@ -15,7 +15,11 @@ pub(super) fn register<'js>(host: &HostObject<'_, 'js>) -> Result<()> {
     host.add("time", |ctx: Ctx<'js>| vu_state(&ctx).map(|state| state.elapsed_ms()))?;
     host.add("milliseconds", |text: String| duration::parse_millis(&text))?;
     host.add("sleep", sleep)?;
-    host.add("randomSeed", |ctx: Ctx<'js>, seed: f64| seed_random(&ctx, seed.to_bits()))?;
+    host.add("randomSeed", |ctx: Ctx<'js>, seed: f64| -> rquickjs::Result<()> {
+        vu_state(&ctx)?.has_own_seed.set(true);
+        seed_random(&ctx, seed.to_bits());
+        Ok(())
+    })?;
 
     register_position(&host.add_object("place")?)?;
     host.add("instance", instance_info)?;

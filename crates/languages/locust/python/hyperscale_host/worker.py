@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import random
 import sys
 import zipfile
 from functools import partial
@@ -57,6 +58,8 @@ class Worker:
 
     def __init__(self, settings: dict[str, Any], link: Link) -> None:
         self.settings, self.link = settings, link
+        if "seed" in settings:
+            random.seed(settings["seed"])
         self.post = post.Post(lambda letters: link.send(frames.LETTER_OUT, 0, letters[0][1]))
         self.recv = self.post.recv
         self.id = ""
