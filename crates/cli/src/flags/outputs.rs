@@ -87,6 +87,7 @@ impl OutputArgs {
         Ok(ComparisonTerms {
             tolerance: self.tolerance.take().map(|tolerance| tolerance.to_string()),
             accepted: self.accept.accept.drain(..).map(|kind| kind.as_str().to_owned()).collect(),
+            ..ComparisonTerms::default()
         })
     }
 

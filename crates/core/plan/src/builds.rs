@@ -53,6 +53,9 @@ pub struct ComparisonTerms {
     /// The values of `--accept`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accepted: Vec<String>,
+    /// The servers that `--against` names, in the form `http://host:port`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub servers: Vec<String>,
 }
 
 /// The reason why two plans cannot run as the builds of one job.

@@ -180,9 +180,13 @@ pub(crate) fn count_of(metrics: &[MetricSummary], counter: &str) -> u64 {
 fn verdict_text(summary: &Summary) -> String {
     let search = summary.capacity.as_ref().filter(|capacity| capacity.ended.is_some());
     let written = summary.thresholds.iter().filter(|threshold| !threshold.is_implicit).count();
+    let has_compared_builds = summary.comparison.as_ref().is_some_and(|it| it.is_paired);
 
     let (word, reason) = match summary.verdict {
         Verdict::Passed if let Some(search) = search => return plain(&search.text),
+        Verdict::Passed | Verdict::NotEvaluated if written == 0 && has_compared_builds => {
+            ("PASSED", "the new build is not worse than the old one".to_owned())
+        }
         Verdict::Passed | Verdict::NotEvaluated if written == 0 => {
             ("DONE", "the test has no thresholds".to_owned())
         }

@@ -91,11 +91,11 @@ export function setup() {
   if (login.status !== 200) throw new Error('no login');
   return login.body;
 }
-export default function (token) { http.get(`${__ENV.BASE}/work/${token}`, { tags: { name: 'work' } }); }
+export default function (token) { http.get(`${__ENV.BASE}/work/${token}?${Math.random()}`, { tags: { name: 'work' } }); }
 ";
 
 #[test]
-fn a_script_runs_its_setup_for_each_build() {
+fn a_script_runs_its_setup_for_each_build_and_draws_the_same_random_values() {
     let world = World::quiet();
     let (old, new) = (build("older", 60), build("newer", 10));
     world.write("s.js", SCRIPT);
@@ -105,8 +105,33 @@ fn a_script_runs_its_setup_for_each_build() {
         world.run(["run", "s.js", "-e", &new_base, "--against", &old_base, "--tolerance", "200ms"]);
 
     ended.expect(0);
-    assert_eq!(work_of(&old, "older"), vec!["/work/OWN"; 60]);
-    assert_eq!(work_of(&new, "newer"), vec!["/work/OWN"; 60]);
+    assert!(ended.stdout.starts_with("PASSED: the new build is not worse"), "{ended}");
+    let work = work_of(&old, "older");
+    assert_eq!(BTreeSet::from_iter(&work).len(), 60, "{work:?}");
+    assert!(work.iter().all(|target| target.starts_with("/work/OWN?")), "{work:?}");
+    assert_eq!(work_of(&new, "newer"), work);
+}
+
+#[test]
+fn a_run_that_has_compared_no_step_with_the_old_build_does_not_pass() {
+    let world = World::quiet();
+    let (old, new) = (build("older", 0), build("newer", 0));
+    let large = MockServer::http(|_| Response::ok().body("x".repeat(5_000)));
+    world.write("s.js", SCRIPT);
+    let cases = [
+        (format!("s.js -e BASE={} --against BSAE={}", new.url(), old.url()), "instead of"),
+        (
+            format!("{}/work -n 60 --against {} --accept steps", large.url(), old.url()),
+            "no latency is left to compare",
+        ),
+    ];
+
+    for (arguments, reason) in cases {
+        let ended = world.run(format!("run --tolerance 200ms {arguments}").split(' '));
+
+        ended.expect(115);
+        assert!(ended.stdout.contains(reason), "{ended}");
+    }
 }
 
 #[test]
@@ -134,7 +159,10 @@ fn a_locustfile_gets_a_process_for_each_build() {
     let world = World::quiet().with_python();
     let (old, new) = (build("older", 10), build("newer", 150));
     let locustfile = "
+import random
 from locust import HttpUser, constant_pacing, task
+
+DRAWN = random.random()
 
 class Shopper(HttpUser):
     wait_time = constant_pacing(0.25)
@@ -144,7 +172,7 @@ class Shopper(HttpUser):
 
     @task
     def work(self):
-        self.client.get(f'/work/{self.token}', name='work')
+        self.client.get(f'/work/{self.token}?{DRAWN}', name='work')
 ";
     world.write("locustfile.py", locustfile);
     let line = format!("run locustfile.py --host {} --against {} -u 4 -d 3s", new.url(), old.url());
@@ -153,7 +181,8 @@ class Shopper(HttpUser):
 
     ended.expect(99);
     assert!(ended.stdout.starts_with("FAILED: worse than the old build"), "{ended}");
-    for work in [work_of(&old, "older"), work_of(&new, "newer")] {
-        assert!(work.len() > 20 && work.iter().all(|target| target == "/work/OWN"), "{work:?}");
-    }
+    let work = [work_of(&old, "older"), work_of(&new, "newer")];
+    assert!(work.iter().all(|work| work.len() > 20), "{work:?}");
+    assert!(work.iter().flatten().all(|target| target.starts_with("/work/OWN?")), "{work:?}");
+    assert_eq!(BTreeSet::from_iter(&work[0]), BTreeSet::from_iter(&work[1]));
 }

@@ -1,7 +1,7 @@
 //! `--against`: compiles a test a second time, for the old build of its target.
 
 use hyperscale_locust::{LiveControl, is_locustfile};
-use hyperscale_plan::{Pick, Plan};
+use hyperscale_plan::{ComparisonTerms, Pick, Plan};
 use hyperscale_runner::Test;
 use hyperscale_runner::exit::Failure;
 use hyperscale_yaml::Compiled;
@@ -41,7 +41,10 @@ pub(super) fn compile_builds(
         .compiled;
 
     let compiled = &mut test.compiled;
-    (compiled.plan.pair_with(&mut compiled.secrets, (plan, secrets), args.comparison.clone()))
+    let servers = args.against.iter().filter_map(server_of);
+    let servers = servers.map(|server| secrets.mask(&server)).collect();
+    let terms = ComparisonTerms { servers, ..args.comparison.clone() };
+    (compiled.plan.pair_with(&mut compiled.secrets, (plan, secrets), terms))
         .map_err(|error| Failure::invalid(format!("--against: {error}")))?;
     compiled.files.extend(files);
     for (hash, bytes) in blobs {
@@ -52,6 +55,13 @@ pub(super) fn compile_builds(
 
     warn_of_unique_rows(&compiled.plan);
     Ok(test)
+}
+
+/// The server that a value of `--against` names, if it is the URL of a web server.
+fn server_of(value: &Against) -> Option<String> {
+    let (Against::Url(text) | Against::Variable { value: text, .. }) = value;
+    let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"))?;
+    Some(url.origin().ascii_serialization())
 }
 
 /// What is compiled for the old build.
@@ -69,6 +79,10 @@ impl OldTest {
     }
 
     fn set_target(&mut self, url: &str, new: &Test) -> Result<(), Failure> {
+        if let Err(error) = Url::parse(url) {
+            return Err(Failure::invalid(format!("--against: the URL is invalid: {error}")));
+        }
+
         if let Some(tested) = as_url(&self.source) {
             self.source = on_other_server(&tested, url);
         } else if is_locustfile(&self.source) {
@@ -94,6 +108,8 @@ impl OldTest {
             self.args.script.env.push(format!("{name}={value}"));
         } else if plan.vars.contains_key(name) {
             self.args.sets.push(format!("vars.{name}={value}"));
+        } else if name == "target" {
+            self.set_target(value, new)?;
         } else if reads_environment || plan.source.as_ref().is_some_and(|text| text.contains(name))
         {
             self.args.variables.push((name.to_owned(), value.to_owned()));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use hyperscale_metrics::{
     DatacenterMetrics, Histogram, OverdueClassifier, SparseHistogram, Stats, Unit,
 };
-use hyperscale_model::Verdict;
+use hyperscale_model::{Outcome, Verdict};
 use hyperscale_plan::{ComparisonTerms, Plan};
 
 use super::measured::{ComparedRun, RunLatencies, RunPair};
@@ -28,6 +28,8 @@ use crate::{
 };
 
 const OLD_BUILD: &str = "the old build";
+/// The old build was down for a while if more than this percentage of its requests had no connection.
+const DISCONNECTED_PERCENT_MAX: u64 = 5;
 
 /// Compares the builds of a run, if it has two, and lets that count in its verdict. `by_due` is the
 /// run's series with each request counted at the time at which it was due.
@@ -40,7 +42,7 @@ pub(crate) fn compare_builds(result: &mut JobResult, by_due: &[SeriesPoint]) {
     if comparison.is_worse {
         summary.add_client_verdict(ClientVerdict::worse(OLD_BUILD, comparison.reason()));
     } else if let Some(reason) = &comparison.inconclusive {
-        let reason = format!("against {OLD_BUILD}, {reason}");
+        let reason = format!("the comparison of the builds has no result: {reason}");
         let is_alarming = comparison.is_alarming();
         summary.add_client_verdict(ClientVerdict::NotCompared { reason, is_alarming });
     }
@@ -83,13 +85,23 @@ impl OldBuild {
         let totals = &self.run.summary.totals;
         let extra_dropped = totals.dropped.saturating_sub(new.totals.dropped);
         let due = totals.iterations + totals.iterations_cut + totals.dropped;
+        let disconnected: u64 = [Outcome::Connect, Outcome::Dns, Outcome::Tls, Outcome::Reset]
+            .iter()
+            .filter_map(|outcome| totals.outcomes.get(outcome.as_str()))
+            .sum();
 
         if let Some(abort) = &self.abort {
             Some(format!("the test has stopped for {OLD_BUILD}: {abort}"))
         } else if totals.requests == 0 && new.totals.requests > 0 {
             Some(format!("{OLD_BUILD} got no request"))
+        } else if disconnected * 100 > totals.requests * DISCONNECTED_PERCENT_MAX {
+            let share = share(disconnected, totals.requests);
+            Some(format!("{OLD_BUILD} was down: the connection failed for {share} of its requests"))
         } else if let Some(flaw) = Flaw::of_requests(totals) {
-            Some(flaw.in_words(OLD_BUILD))
+            let usual = totals.statuses.iter().max_by_key(|(_, count)| **count);
+            let usual = usual.filter(|_| matches!(flaw, Flaw::OnlyFailures));
+            let clause = usual.map(|(status, _)| format!(", mostly with status {status}"));
+            Some(flaw.in_words(OLD_BUILD) + &clause.unwrap_or_default())
         } else if extra_dropped * 100 > due {
             Some(format!("{OLD_BUILD} missed {} of its iterations", share(totals.dropped, due)))
         } else {
@@ -137,7 +149,7 @@ fn compare(old: &OldBuild, new: &JobResult, terms: &ComparisonTerms) -> Comparis
     runs[0].steps.retain(|step, _| !changed_responses.contains_key(step));
 
     let mut latencies = percentiles::compare_steps(&runs, Some(tolerance), &[]);
-    SliceRatios::of([&old.run, new], &pair.renames).revise_medians(&mut latencies, &runs[0], range);
+    SliceRatios::of([&old.run, new], &pair.renames).revise_medians(&mut latencies, range);
     let Differences { mut changes, mut mismatches } =
         differences(&runs, &latencies, range.max, range, Spread::default());
     if !changed_responses.is_empty() {
@@ -149,7 +161,8 @@ fn compare(old: &OldBuild, new: &JobResult, terms: &ComparisonTerms) -> Comparis
 
     let inconclusive = match given {
         Err(error) => Some(format!("the tolerance is invalid: {error}")),
-        Ok(_) => flaw(old, &new.summary, &changes),
+        Ok(_) => mixed_up_servers(&old.run.summary, &new.summary, &terms.servers)
+            .or_else(|| flaw(old, &new.summary, &changes)),
     };
     let has_regression = changes.iter().any(Change::is_regression);
     let inconclusive = inconclusive.or_else(|| {
@@ -172,7 +185,29 @@ fn compare(old: &OldBuild, new: &JobResult, terms: &ComparisonTerms) -> Comparis
     let accepted = MismatchKind::ALL.into_iter();
     let accepted = accepted.filter(|kind| terms.accepted.iter().any(|name| name == kind.as_str()));
     accept(&mut comparison, &accepted.collect::<Vec<_>>());
+
+    if has_only_other_responses && !comparison.is_worse && comparison.inconclusive.is_none() {
+        let reason = "all steps have other responses, so no latency is left to compare";
+        comparison.inconclusive = Some(reason.to_owned());
+        conclude(&mut comparison);
+    }
     comparison
+}
+
+/// Complains if `--against` has named another server, but the requests for the old build have reached
+/// all servers of the new one. Some steps would then be compared with themselves.
+fn mixed_up_servers(old: &Summary, new: &Summary, named: &[String]) -> Option<String> {
+    let (old, new) = (old.test.as_ref()?, new.test.as_ref()?);
+    let other = named.iter().find(|server| !new.targets.contains(server))?;
+    if !new.targets.iter().all(|server| old.targets.contains(server)) {
+        return None;
+    }
+
+    Some(format!(
+        "requests for {OLD_BUILD} went to {} instead of {other}; check that each step takes its \
+         address from the target or the variable that --against replaces",
+        new.targets_text()?
+    ))
 }
 
 /// The reason why the run allows no conclusion, even if a metric got worse.

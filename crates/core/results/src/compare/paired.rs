@@ -4,17 +4,17 @@
 //! it cancels in the ratio of their latencies. The spread of those ratios gives a confidence interval.
 //! The new build is worse if all of the interval is above the tolerance, and passes if none of it is.
 //!
-//! The *typical latency* of a slice is its geometric mean. Unlike a median, it does not jump between
-//! requests that have found a free CPU and those that have waited. Unlike a mean, it is not ruled by
-//! a few slow requests.
+//! The *typical latency* of a slice is the geometric mean of its successful requests. Unlike a median,
+//! it does not jump between requests that have found a free CPU and those that have waited. Unlike a
+//! mean, it is not ruled by a few slow requests.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hyperscale_metrics::Histogram;
+use hyperscale_metrics::{Histogram, StepStats};
 
 use super::interval::critical_t;
-use super::measured::{RunLatencies, SLICES};
+use super::measured::SLICES;
 use super::noise::Percentile;
 use super::percentiles::PercentileResult;
 use super::tolerance::ToleranceRange;
@@ -33,8 +33,16 @@ const LENGTH_MARGIN: f64 = 2.0;
 /// A run that must be this many times as long is not worth suggesting.
 const LENGTH_FACTOR_MAX: f64 = 100.0;
 
-/// The logarithms of the ratios of each step's typical latency, for the slices that have both.
-pub(super) struct SliceRatios(BTreeMap<String, Vec<f64>>);
+/// The latencies of each step, for the slices in which it has succeeded in both builds.
+pub(super) struct SliceRatios(BTreeMap<String, StepRatios>);
+
+#[derive(Default)]
+struct StepRatios {
+    /// The logarithm of the ratio of the typical latencies, for each slice.
+    logarithms: Vec<f64>,
+    /// All latencies of the old build.
+    old: Histogram,
+}
 
 impl SliceRatios {
     /// The series of both builds have the same points. `renames` gives steps their common names.
@@ -52,16 +60,20 @@ impl SliceRatios {
         let end = both.iter().rposition(|points| points.iter().all(|point| is_measured(point)));
         let both = &both[..end.map_or(0, |last| last + 1)];
 
-        let mut ratios = BTreeMap::<String, Vec<f64>>::new();
+        let mut ratios = BTreeMap::<String, StepRatios>::new();
         for slice in 0..SLICES {
             let points = &both[slice * both.len() / SLICES..(slice + 1) * both.len() / SLICES];
             let [before, after] = [0, 1].map(|side: usize| {
                 latencies(builds[side], points.iter().map(|pair| pair[side]), &renames[side])
             });
             for (step, latency) in after {
-                let typical_before = before.get(&step).and_then(Histogram::geometric_mean);
-                if let Some((before, after)) = typical_before.zip(latency.geometric_mean()) {
-                    ratios.entry(step).or_default().push((after / before).ln());
+                if let Some(old) = before.get(&step)
+                    && let Some((before, after)) =
+                        old.geometric_mean().zip(latency.geometric_mean())
+                {
+                    let ratios = ratios.entry(step).or_default();
+                    ratios.logarithms.push((after / before).ln());
+                    ratios.old.merge(&old.to_sparse());
                 }
             }
         }
@@ -69,20 +81,15 @@ impl SliceRatios {
     }
 
     /// Replaces the comparison of each frequent step's median by that of its typical latency.
-    pub(super) fn revise_medians(
-        &self,
-        results: &mut [PercentileResult],
-        old: &RunLatencies<'_>,
-        range: ToleranceRange,
-    ) {
+    pub(super) fn revise_medians(&self, results: &mut [PercentileResult], range: ToleranceRange) {
         let steps = results.iter().filter(|result| result.is_frequent_median()).count();
 
         for result in results.iter_mut().filter(|result| result.percentile == Percentile::P50) {
-            let ratios = self.0.get(&result.step).filter(|ratios| ratios.len() >= PAIRS_MIN);
             if result.has_enough_requests
-                && let Some(rise) = ratios.and_then(|ratios| TrimmedMean::of(ratios))
-                && let Some(before) =
-                    old.whole.get(&result.step).and_then(Histogram::geometric_mean)
+                && let Some(ratios) = self.0.get(&result.step)
+                && ratios.logarithms.len() >= PAIRS_MIN
+                && let Some(rise) = TrimmedMean::of(&ratios.logarithms)
+                && let Some(before) = ratios.old.geometric_mean()
             {
                 let name = format!("typical latency of {}", result.step);
                 result.change =
@@ -93,19 +100,19 @@ impl SliceRatios {
     }
 }
 
-/// The latencies of each step in some points.
+/// The latencies of each step's successful requests in some points.
 fn latencies<'a>(
     run: &JobResult,
     points: impl Iterator<Item = &'a SeriesPoint>,
     renames: &BTreeMap<String, String>,
 ) -> BTreeMap<String, Histogram> {
-    let mut steps = BTreeMap::<String, Histogram>::new();
+    let mut steps = BTreeMap::<String, StepStats<Histogram>>::new();
     for (step, part, stats) in points.flat_map(|point| point.stats.steps_and_parts()) {
         let name = run.plan.names().step_or_part(step, part);
         let name = renames.get(&name).cloned().unwrap_or(name);
-        steps.entry(name).or_default().merge(&stats.latency);
+        steps.entry(name).or_default().merge(stats);
     }
-    steps
+    steps.into_iter().map(|(name, stats)| (name, stats.success_latency())).collect()
 }
 
 /// Completes a change that has its name, its unit, and the old build's value. `rise` is a logarithm.

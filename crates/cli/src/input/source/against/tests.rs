@@ -48,6 +48,8 @@ fn the_old_build_gets_its_own_target_variables_and_secrets() {
     assert_eq!(compiled.secrets.of_old_build().0["token"], "old-token");
     assert_ne!(compiled.secrets.0["token"], "old-token");
     assert_eq!(compiled.plan.build(), Some(Build::New));
+    let servers = &compiled.plan.pairing().unwrap().terms.servers;
+    assert_eq!(servers, &["http://old.test", "http://old-search.test"]);
 }
 
 #[test]
@@ -66,6 +68,7 @@ fn a_value_that_cannot_select_the_old_build_is_refused() {
     let cases = [
         ("shop.yaml", SHOP, "users=3", "their workflows or loads differ"),
         ("shop.yaml", SHOP, "serch=http://old.test", "has no variable `serch`"),
+        ("shop.yaml", SHOP, "http://old.test:99999", "invalid port number"),
         ("shop.js", script, "http://old.test", "--against BASE_URL=http://old.test"),
     ];
 

@@ -52,7 +52,7 @@ fn second(pay: Pay, machine: f64, jitter: f64, random: &mut SplitMix) -> Stats<S
 fn run([old, new]: [Pay; 2], jitter: f64, seed: u64, accepted: &[&str]) -> JobResult {
     let mut result = sample::result();
     let accepted = accepted.iter().map(|kind| (*kind).to_owned()).collect();
-    let terms = ComparisonTerms { tolerance: Some("5%".to_owned()), accepted };
+    let terms = ComparisonTerms { tolerance: Some("5%".to_owned()), accepted, servers: Vec::new() };
     let old_build = (result.plan.clone(), Secrets::default());
     result.plan.pair_with(&mut Secrets::default(), old_build, terms).unwrap();
 
@@ -130,4 +130,17 @@ fn errors_fail_the_new_build_but_make_the_old_one_incomparable() {
     assert!(headline.starts_with("NOT COMPARABLE: the responses of"), "{headline}");
     let verdicts = [new_refuses, old_refuses, accepted].map(|result| result.summary.verdict);
     assert_eq!(verdicts, [Verdict::Failed, Verdict::Inconclusive, Verdict::Passed]);
+}
+
+#[test]
+fn an_old_build_that_is_down_is_no_difference_to_accept() {
+    let down = Pay { outcome: Outcome::Connect, ..REFUSING };
+
+    let result = run([down, USUAL], 0.2, 1, &["steps"]);
+
+    let reason = result.summary.inconclusive.as_deref().unwrap();
+    assert!(
+        reason.contains("the old build was down: the connection failed for 50.0 %"),
+        "{reason}"
+    );
 }
