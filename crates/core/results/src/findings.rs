@@ -25,6 +25,7 @@ use hyperscale_metrics::Scraped;
 
 use self::outages::{Outage, OutageKind, find_outages};
 use self::rises::{Rise, RiseKind, Subject};
+use self::samples::requests_during;
 use self::wording::Wording;
 use crate::causes::find_causes;
 use crate::format::pluralize;
@@ -184,7 +185,7 @@ fn simultaneous_outages(outages: &[Outage]) -> Vec<Vec<&Outage>> {
 
 /// Lets a rise of latency last through the overload that it led to. No request succeeded in that
 /// time, so the rise would otherwise seem to end where it was worst.
-fn extend_through_overload(rise: &mut Rise, outages: &[Outage]) {
+fn extend_through_overload(rise: &mut Rise, outages: &[Outage], series: &[SeriesPoint]) {
     if rise.is_of_failures() {
         return;
     }
@@ -199,6 +200,10 @@ fn extend_through_overload(rise: &mut Rise, outages: &[Outage]) {
             rise.length_ms = outage.time_ms.end - rise.onset_ms.start;
         } else if leads_to(rise, outage) && outage.recovered_ms.is_some() {
             let end_ms = outage.affected_ms().end;
+            if rise.high_ms.end == rise.end_ms() {
+                rise.high_ms.end = end_ms;
+                rise.high = requests_during(series, &rise.subject, &rise.high_ms);
+            }
             rise.recovered_ms = Some(end_ms);
             rise.length_ms = end_ms - rise.onset_ms.start;
         }
@@ -209,7 +214,7 @@ fn extend_through_overload(rise: &mut Rise, outages: &[Outage]) {
 fn rises_by_size(series: &[SeriesPoint], outages: &[Outage]) -> Vec<Rise> {
     let mut rises = detection::rises_of_steps(series, outages);
     for rise in &mut rises {
-        extend_through_overload(rise, outages);
+        extend_through_overload(rise, outages, series);
     }
 
     // A warm-up does not help with a slow time that an outage preceded or ended.

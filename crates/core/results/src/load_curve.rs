@@ -78,6 +78,12 @@ impl<'a> LoadCurve<'a> {
         })
     }
 
+    /// The planned VUs of a workflow at a job time, if they loop. The curve may have another unit.
+    pub(crate) fn looping_vus(&self, workflow: WorkflowIndex, ms: u64) -> Option<f64> {
+        let own = Self { unit: RampUnit::Vus, workflow: Some(workflow.0.into()), ..*self };
+        own.workflow_loads(ms).next().map(|(_, vus)| vus)
+    }
+
     /// The mean load of one workflow in a period, shifted back by `earlier_ms`.
     pub(crate) fn workflow_load(
         &self,

@@ -6,6 +6,7 @@
 //! rate at which the target has completed iterations.
 
 mod problem;
+mod request_rate;
 #[cfg(test)]
 mod tests;
 mod throughput;
@@ -16,7 +17,7 @@ use std::ops::Range;
 use hyperscale_model::WorkflowIndex;
 
 use self::problem::{Problem, applicable_thresholds, find_problem, own_thresholds};
-use self::throughput::{Completed, iteration_seconds, loss_rate, successes};
+use self::throughput::{Completed, iteration_seconds, loss_rate};
 use crate::findings::outage_times;
 use crate::load_curve::LoadCurve;
 use crate::load_limit::{Ramp, RampEnd, RampUnit};
@@ -391,38 +392,6 @@ impl<'a> EvaluatedRamp<'a> {
         }
         loads.retain(|(_, load)| *load > 0.0);
         loads
-    }
-
-    /// The successful requests per second at a load, of all workflows. A single period would give a
-    /// random value, because looping VUs send in waves.
-    fn request_rate(&self, holds: f64, reached_ms: u64) -> Option<f64> {
-        let plan = &self.result.plan;
-        let levels = self.levels_until(reached_ms);
-        let levels = &levels[levels.len() / 2..];
-        let first = levels.first()?;
-        let seconds = |level: &Level<'_>| level.period.length().as_secs_f64();
-        let loads = self.workflow_loads(holds, reached_ms);
-        // On average, a request follows the start of its iteration by half an iteration.
-        let delay_ms = self.curve.propagation_ms() / 2;
-        // In the first level, the first step has its whole load at once.
-        let delay_ms = if std::ptr::eq(*first, self.below.first()?) { 0 } else { delay_ms };
-
-        let mut rate = 0.0;
-        for workflow in (0..).map(WorkflowIndex).take(plan.workflows.len()) {
-            let requests: f64 =
-                levels.iter().map(|level| successes(plan, workflow, &level.period)).sum();
-            let load = loads.iter().find(|(index, _)| *index == workflow).map(|(_, load)| *load);
-            let applied = |level: &&Level<'_>| {
-                let earlier = self.curve.workflow_load(workflow, &level.period, delay_ms);
-                seconds(level) * load.map_or(1.0, |load| earlier / load)
-            };
-            rate += requests / levels.iter().map(applied).sum::<f64>().max(1e-3);
-        }
-
-        let last = levels.last()?;
-        let rate =
-            rate.min(self.best_rate(last, self.is_slower_than_usual(last), Completed::requests));
-        (rate > 0.0).then(|| (rate * 10.0).round() / 10.0)
     }
 
     /// By Little's law, the iterations in progress are their rate times their duration.

@@ -244,7 +244,7 @@ impl<'a> Curve<'a> {
             let own = intervals.partition_point(|interval| interval.time_ms.start < next_ms);
             let own = &intervals[..own.max(2) - 1];
             rise.high = merge_intervals(own);
-            rise.high_until_ms = own[own.len() - 1].time_ms.end;
+            rise.high_ms.end = own[own.len() - 1].time_ms.end;
         }
         std::iter::once(rise).chain(further).collect()
     }
@@ -339,7 +339,7 @@ impl<'a> Curve<'a> {
             statistic: self.statistic,
             normal: normal_stats,
             high: high_stats,
-            high_until_ms: end_ms,
+            high_ms: intervals[high.start].time_ms.start..end_ms,
             normal_times_ms: normal_intervals.map(|interval| interval.time_ms.clone()).collect(),
             onset_ms: start_ms..intervals[high.start].time_ms.end,
             length_ms,
@@ -396,7 +396,7 @@ impl<'a> Curve<'a> {
             .collect();
 
         if self.statistic == Statistic::Median && undisturbed.len() > NORMAL_INTERVALS {
-            merge_intervals(undisturbed)
+            merge_intervals(without_slow_start(undisturbed))
         } else {
             merge_intervals(self.normal_intervals(range, level))
         }
@@ -433,13 +433,23 @@ impl<'a> Curve<'a> {
             statistic: self.statistic,
             normal,
             high,
-            high_until_ms: end_ms,
+            high_ms: start_ms..end_ms,
             normal_times_ms: Vec::new(),
             onset_ms: start_ms..end_ms,
             length_ms: end_ms - start_ms,
             recovered_ms: Some(end_ms),
         })
     }
+}
+
+/// Leaves out the first intervals if their p95 is far above the usual one. VUs that start together
+/// queue together at first, which a median does not show.
+fn without_slow_start<'a>(
+    intervals: Vec<&'a Interval<'a>>,
+) -> impl Iterator<Item = &'a Interval<'a>> {
+    let tail = |interval: &Interval<'_>| Statistic::Tail.of(&merge_samples(interval.samples));
+    let usual = median(intervals.iter().map(|interval| tail(interval))).unwrap_or(f64::INFINITY);
+    intervals.into_iter().skip_while(move |interval| Statistic::Tail.is_high(usual, tail(interval)))
 }
 
 /// Divides samples into ranges with at least `requests_min` requests each. A smaller remainder

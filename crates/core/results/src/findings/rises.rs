@@ -33,8 +33,8 @@ pub(super) struct Rise {
     pub(super) normal: StepStats<Histogram>,
     /// The requests at the high level.
     pub(super) high: StepStats<Histogram>,
-    /// When the last request at the high level was due, which is before any further rise.
-    pub(super) high_until_ms: u64,
+    /// When the requests at the high level were due. That time ends before any further rise.
+    pub(super) high_ms: Range<u64>,
     /// The intervals before the rise in which the statistic was normal.
     pub(super) normal_times_ms: Vec<Range<u64>>,
     /// From when the statistic left its level to the end of its first high interval.

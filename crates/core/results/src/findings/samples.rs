@@ -1,13 +1,14 @@
 //! The requests of each step over time, which all findings are computed from.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use hyperscale_metrics::{Histogram, SparseHistogram, StepStats};
 use hyperscale_model::Outcome;
 
 use super::rises::Subject;
-use crate::period::known_success_latency;
+use crate::period::{PeriodStats, known_success_latency};
 use crate::result::SeriesPoint;
 
 /// The requests of a subject in one point of a series.
@@ -57,6 +58,19 @@ pub(super) fn samples_by_step<'a>(
         .into_iter()
         .map(|((index, part), samples)| (Subject::Step(index, part.map(str::to_owned)), samples))
         .collect()
+}
+
+/// The merged requests of a subject that were due in a time.
+pub(super) fn requests_during(
+    series: &[SeriesPoint],
+    subject: &Subject,
+    time_ms: &Range<u64>,
+) -> StepStats<Histogram> {
+    let points = PeriodStats::between(series, time_ms.start, time_ms.end);
+    match subject {
+        Subject::All => with_total_samples(points, |samples| merge_samples(samples)),
+        Subject::Step(..) => merge_samples(samples_by_step(points).get(subject).into_iter().flatten()),
+    }
 }
 
 /// Calls `analyze` with samples that each contain the requests of all steps.

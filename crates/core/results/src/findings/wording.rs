@@ -319,7 +319,7 @@ impl Wording<'_> {
         let curve = LoadCurve::of_workflow(self.result, rise.subject.workflow(&self.result.plan))?;
         let onset = PeriodStats::in_range(self.series, rise.onset_ms.start, rise.onset_ms.end);
         let first = curve.load_after_jumps(&onset);
-        let points = PeriodStats::between(self.series, rise.onset_ms.start, rise.high_until_ms);
+        let points = PeriodStats::between(self.series, rise.onset_ms.start, rise.high_ms.end);
         let peak = points.iter().map(|point| curve.at(point.middle_ms())).fold(0.0, f64::max);
 
         let [from, to] = [first, peak].map(|load| curve.format_load(load));

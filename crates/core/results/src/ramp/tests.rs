@@ -144,3 +144,61 @@ fn a_spike_does_not_inflate_the_number_of_users() {
 
     assert!((ramp.users.unwrap() / ramp.holds.unwrap() - 0.5).abs() < 0.01, "{ramp:?}");
 }
+
+/// A run of 15 VUs for 5 s, and then of 30. `second_of` gives the requests of each second, their
+/// latency in milliseconds, and the duration of their iterations.
+fn staircase_of_vus(second_of: impl Fn(u64) -> (u64, u64, f64)) -> JobResult {
+    let mut result = run_of_iterations(0.0, |_| 0);
+    let looping = crate::sample::plan(
+        "
+workflows:
+  browse:
+    load:
+      start_vus: 15
+      stages:
+        - hold: 5s
+        - { to: 30, over: 0s }
+        - hold: 15s
+    steps:
+      - get: http://127.0.0.1/
+",
+    );
+    result.plan.workflows[0].load = looping.workflows[0].load.clone();
+
+    let mut series = series_of(20, |second| {
+        let (requests, latency_ms, _) = second_of(second);
+        vec![(0, requests.try_into().unwrap(), vec![("", latency_ms)])]
+    });
+    for (point, second) in series.iter_mut().zip(0..) {
+        let (requests, _, seconds) = second_of(second);
+        finish_iterations(&result, point, requests, seconds);
+    }
+    JobResult { series, ..result }
+}
+
+#[test]
+fn an_extra_wave_of_looping_vus_does_not_raise_the_request_rate() {
+    // With iterations of 0.95 s, the first five seconds contain six waves.
+    let result = staircase_of_vus(|second| match second {
+        0 => (30, 50, 0.95),
+        1..5 => (15, 50, 0.95),
+        _ => (25, 300, 1.2),
+    });
+
+    let ramp = limit_of(&result);
+
+    assert_eq!((ramp.holds, ramp.requests_per_second), (Some(15.0), Some(15.8)), "{ramp:?}");
+}
+
+#[test]
+fn a_spike_that_passes_does_not_lower_the_request_rate() {
+    let result = staircase_of_vus(|second| match second {
+        0..5 => (150, 10, 0.1),
+        11..17 => (167, 90, 0.18),
+        _ => (300, 10, 0.1),
+    });
+
+    let ramp = limit_of(&result);
+
+    assert_eq!((ramp.holds, ramp.requests_per_second), (Some(30.0), Some(300.0)), "{ramp:?}");
+}

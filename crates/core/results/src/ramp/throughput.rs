@@ -184,6 +184,30 @@ pub(super) fn successes(plan: &Plan, workflow: WorkflowIndex, period: &PeriodSta
     steps_of(plan, workflow, period).map(|stats| stats.outcomes[Outcome::Ok] as f64).sum()
 }
 
+/// The fraction of a workflow's requests that have succeeded in some periods.
+pub(super) fn success_rate<'a>(
+    plan: &Plan,
+    workflow: WorkflowIndex,
+    periods: impl Iterator<Item = &'a PeriodStats<'a>> + Clone,
+) -> f64 {
+    let ended: f64 = periods.clone().map(|period| ended_requests(plan, workflow, period)).sum();
+    periods.map(|period| successes(plan, workflow, period)).sum::<f64>() / ended.max(1.0)
+}
+
+/// The mean number of requests in the iterations of a workflow, if any has ended in a period.
+pub(super) fn requests_per_iteration(
+    plan: &Plan,
+    workflow: WorkflowIndex,
+    period: &PeriodStats<'_>,
+) -> Option<f64> {
+    let finished = Iterations::of(plan, workflow, period).finished;
+    (finished > 0.0).then(|| ended_requests(plan, workflow, period) / finished)
+}
+
+fn ended_requests(plan: &Plan, workflow: WorkflowIndex, period: &PeriodStats<'_>) -> f64 {
+    steps_of(plan, workflow, period).map(|stats| stats.outcomes.ended() as f64).sum()
+}
+
 /// The steps of a workflow. The requests that a script names take the place of its one step.
 fn steps_of<'a>(
     plan: &Plan,

@@ -41,6 +41,29 @@ fn a_spike_does_not_end_where_it_turns_into_an_overload() {
 }
 
 #[test]
+fn the_latency_of_a_spike_includes_the_slow_requests_around_its_overload() {
+    let found = findings(&responding(|second| match second {
+        10..14 => ("", 300 * (second - 9)),
+        14..16 => ("timeout", 2_000),
+        16 => ("", 1_900),
+        _ => ("", 60),
+    }));
+
+    assert!(found.iter().any(|it| it.contains("from 60.0 ms to 1.90 s until")), "{found:?}");
+}
+
+#[test]
+fn vus_that_queue_at_their_start_do_not_raise_the_normal_latency() {
+    let found = findings(&steady(|second| match second {
+        0 => vec![(0, 12, vec![("", 90)]), (0, 8, vec![("", 340)])],
+        8..15 => vec![(0, 20, vec![("", 800)])],
+        _ => vec![(0, 20, vec![("", 90)])],
+    }));
+
+    assert!(found[0].contains("p95 of successful requests went from 90.0 ms"), "{found:?}");
+}
+
+#[test]
 fn a_rate_limit_is_no_outage_and_no_change_of_latency() {
     let found = findings(&responding(|second| match second {
         7..12 => ("refused", 2),
