@@ -100,6 +100,7 @@ pub(crate) async fn compare(args: CompareArgs) -> Result<Exit, Failure> {
     Ok(match comparison {
         Comparison { is_worse: true, .. } if args.check => Exit::ThresholdFailed,
         Comparison { inconclusive: Some(_), .. } if args.is_strict() => Exit::Inconclusive,
+        Comparison { inconclusive: Some(_), is_paired: true, .. } => Exit::Inconclusive,
         // The comparison is inconclusive in a way that could hide a regression.
         _ if args.check && comparison.is_alarming() => Exit::Inconclusive,
         _ => Exit::Passed,
@@ -113,6 +114,9 @@ async fn compare_runs(args: &CompareArgs) -> Result<Comparison, Failure> {
 
     if let Some(count) = args.baseline_runs {
         return Box::pin(compare_with_recent_runs(before.unwrap_or("last"), count, args)).await;
+    }
+    if let Some(comparison) = Box::pin(comparison_of_builds(args)).await? {
+        return Ok(comparison);
     }
     if args.names_file() || !args.more.is_empty() {
         return Box::pin(compare_named_runs(args)).await;
@@ -134,6 +138,25 @@ async fn compare_runs(args: &CompareArgs) -> Result<Comparison, Failure> {
     }
     let exit = if args.is_strict() { Exit::Inconclusive } else { Exit::Invalid };
     Err(Failure::new(exit, explain_missing_baseline(after, &args.gate).await?))
+}
+
+/// The comparison that a run with two builds has made, unless the arguments name a second run.
+async fn comparison_of_builds(args: &CompareArgs) -> Result<Option<Comparison>, Failure> {
+    if args.after.is_some() {
+        return Ok(None);
+    }
+    let argument = args.before.as_deref().unwrap_or("last");
+    // If the run cannot be loaded, the ordinary comparison reports that, with its own advice.
+    let Ok(run) = load_run(argument, &args.gate).await else { return Ok(None) };
+
+    let comparison = run.as_compared_run().summary().comparison.clone();
+    let comparison = comparison.filter(|comparison| comparison.is_paired);
+    if comparison.is_some() && args.tolerance.is_some() {
+        let message = "this run has compared two builds with its own tolerance; leave out \
+                       --tolerance, or name a second run to compare it with";
+        return Err(Failure::invalid(message));
+    }
+    Ok(comparison)
 }
 
 async fn compare_named_runs(args: &CompareArgs) -> Result<Comparison, Failure> {

@@ -179,6 +179,8 @@ fn run_line(run: &Run) -> String {
     let requests = pluralize(run.requests, "request");
     let failed = share(run.failed, run.requests);
     let baseline = if run.is_baseline { ", baseline" } else { "" };
+    let against = run.labels.get(Run::AGAINST_LABEL).map(|old| format!(", against {old}"));
+    let remarks = against.unwrap_or_default() + baseline;
     let outcome = outcome.as_str();
-    plain(&format!("{job}  {started}  {outcome:<8}  {name}  {requests}, {failed} failed{baseline}"))
+    plain(&format!("{job}  {started}  {outcome:<8}  {name}  {requests}, {failed} failed{remarks}"))
 }

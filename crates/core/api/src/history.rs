@@ -111,3 +111,8 @@ pub struct Run {
     /// Relative change that is normal between runs.
     pub noise: Option<f64>,
 }
+
+impl Run {
+    /// The label that names the old build, in a run with two builds.
+    pub const AGAINST_LABEL: &str = "against";
+}

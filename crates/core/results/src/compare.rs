@@ -345,6 +345,9 @@ fn headline(comparison: &Comparison) -> String {
     let is_unclear = |change: &&Change| change.is_uncertain || comparison.is_noisy_rise(change);
     match changes.iter().filter(is_unclear).count() {
         0 => format!("NO CHANGE: all metrics are within the tolerance{accepted}"),
+        _ if changes.iter().any(|change| change.interval.is_some()) => {
+            format!("NO CHANGE: the typical latencies are within the tolerance{accepted}")
+        }
         uncertain => format!(
             "NO CHANGE: {} of {} metrics are within the tolerance{accepted}, and {uncertain} cannot be evaluated",
             changes.len() - uncertain,
@@ -354,7 +357,7 @@ fn headline(comparison: &Comparison) -> String {
 }
 
 fn is_median(change: &Change) -> bool {
-    change.name.starts_with("p50 of ")
+    change.interval.is_some() || change.name.starts_with("p50 of ")
 }
 
 /// One hiccup of the baseline's machine is enough to make a high percentile fall afterwards.
@@ -373,9 +376,14 @@ fn main_change<'a>(
     step_requests: &BTreeMap<String, u64>,
     is_selected: fn(&Change) -> bool,
 ) -> Option<&'a Change> {
-    let selected: Vec<&Change> = changes.iter().filter(|change| is_selected(change)).collect();
+    let mut selected: Vec<&Change> = changes.iter().filter(|change| is_selected(change)).collect();
     let first = *selected.first()?;
-    if timed_subject(first).is_none() {
+
+    // Of two builds, the paired latencies are known far more precisely than any other time.
+    let is_paired = |change: &&Change| change.interval.is_some();
+    if first.unit == Unit::SECONDS && selected.iter().any(is_paired) {
+        selected.retain(is_paired);
+    } else if timed_subject(first).is_none() {
         return Some(first);
     }
 

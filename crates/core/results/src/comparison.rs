@@ -137,7 +137,7 @@ pub struct Interval {
 
 impl std::fmt::Display for Interval {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:+.1} % to {:+.1} %", 100.0 * self.low, 100.0 * self.high)
+        write!(f, "{} to {}", signed_percent(100.0 * self.low), signed_percent(100.0 * self.high))
     }
 }
 
@@ -160,10 +160,15 @@ impl Change {
             name.clone()
         };
 
-        let verb = if after > before { "rose" } else { "fell" };
         let from = amount(*before, unit);
         let to = amount(*after, unit);
-        format!("{name} {verb} from {from} to {to}{}", self.relative_change_suffix())
+        let suffix = self.relative_change_suffix();
+        if from == to {
+            return format!("{name} stayed at {to}{suffix}");
+        }
+
+        let verb = if after > before { "rose" } else { "fell" };
+        format!("{name} {verb} from {from} to {to}{suffix}")
     }
 
     /// The relative change in percent; `None` for a proportion, or for a metric that was zero.
@@ -177,7 +182,7 @@ impl Change {
         let Some(percent) = self.percent() else { return String::new() };
 
         if let Some(interval) = self.interval {
-            return format!(" ({percent:+.1} %, probably {interval})");
+            return format!(" ({}, probably {interval})", signed_percent(percent));
         }
         if percent.abs() <= 0.5 { " (0 %)".to_owned() } else { format!(" ({percent:+.0} %)") }
     }
@@ -257,8 +262,10 @@ impl Comparison {
         for change in uncertain.into_iter().take(LINES_MAX) {
             let why = if change.interval.is_some() {
                 "not decided".to_owned()
-            } else if change.noise < Change::NOISE_UNKNOWN {
+            } else if change.noise < 1.0 {
                 format!("noise {}", short_percent(change.noise))
+            } else if change.noise < Change::NOISE_UNKNOWN {
+                "too noisy".to_owned()
             } else {
                 "too few requests".to_owned()
             };
@@ -283,6 +290,12 @@ impl Comparison {
     }
 }
 
+/// A change in percent as `+2.5 %`. A change that rounds to zero has no sign.
+#[must_use]
+pub fn signed_percent(percent: f64) -> String {
+    if percent.abs() < 0.05 { "0.0 %".to_owned() } else { format!("{percent:+.1} %") }
+}
+
 /// A share as `5 %` or `7.5 %`.
 #[must_use]
 pub fn short_percent(share: f64) -> String {
@@ -294,25 +307,38 @@ pub fn short_percent(share: f64) -> String {
 mod tests {
     use super::*;
 
+    /// A change from one second.
+    fn change_to(after: f64) -> Change {
+        Change {
+            name: "p95".to_owned(),
+            unit: Unit::SECONDS,
+            before: 1.0,
+            after,
+            noise: 0.05,
+            is_real: false,
+            is_worse: false,
+            is_uncertain: false,
+            is_suspect: false,
+            interval: None,
+        }
+    }
+
     #[test]
     fn a_change_that_rounds_to_zero_has_no_sign() {
         for (after, suffix) in [(0.999, " (0 %)"), (1.001, " (0 %)"), (0.99, " (-1 %)")] {
-            let change = Change {
-                name: "p95".to_owned(),
-                unit: Unit::SECONDS,
-                before: 1.0,
-                after,
-                noise: 0.05,
-                is_real: false,
-                is_worse: false,
-                is_uncertain: false,
-                is_suspect: false,
-                interval: None,
-            };
-
-            let sentence = change.in_words();
+            let sentence = change_to(after).in_words();
 
             assert!(sentence.ends_with(suffix), "{sentence}");
         }
+    }
+
+    #[test]
+    fn a_change_too_small_to_show_is_neither_a_rise_nor_a_fall() {
+        let interval = Some(Interval { low: -0.02, high: -0.0001 });
+        let change = Change { interval, ..change_to(1.0001) };
+
+        let sentence = change.in_words();
+
+        assert_eq!(sentence, "p95 stayed at 1.00 s (0.0 %, probably -2.0 % to 0.0 %)");
     }
 }

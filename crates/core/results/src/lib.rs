@@ -105,7 +105,9 @@ pub use crate::charts::{
     PlannedStep, Share, metrics_over_time,
 };
 pub use crate::client_verdict::{ClientPart, ClientVerdict};
-pub use crate::comparison::{Change, Comparison, Interval, Mismatch, MismatchKind, short_percent};
+pub use crate::comparison::{
+    Change, Comparison, Interval, Mismatch, MismatchKind, short_percent, signed_percent,
+};
 pub use crate::conclusion::Conclusion;
 pub use crate::connections::ConnectionSummary;
 pub use crate::errors::ErrorSummary;

@@ -4,6 +4,9 @@
 //! of it for the list of runs and for users' own queries. Their times are in milliseconds, and a
 //! latency is `NULL` if none was measured. `schema.sql` gives the order of the columns.
 
+use std::collections::BTreeMap;
+
+use hyperscale_api::Run;
 use hyperscale_migrate::ReadError;
 use hyperscale_model::{BlobHash, JobId, WallTime};
 use hyperscale_results::{
@@ -31,7 +34,7 @@ pub(crate) fn insert_run(
 
     insert_overview(transaction, result, test, json.len())?;
     insert_source(transaction, &job, test, result.plan.source.as_deref())?;
-    insert_labels(transaction, &job, summary)?;
+    insert_labels(transaction, &job, result)?;
     insert_steps(transaction, &job, &summary.steps)?;
     insert_thresholds(transaction, &job, &summary.thresholds)?;
     insert_series(transaction, &job, &result.series)?;
@@ -127,17 +130,20 @@ fn insert_overview(
         summary.partial,
         summary.generator.limited,
         test,
-        search_words(summary, client),
+        search_words(result, client),
         as_int(json_bytes as u64),
     ])?;
     Ok(())
 }
 
 /// The text in which a search for runs looks. It is in lowercase, because a search ignores case.
-fn search_words(summary: &Summary, client: &str) -> String {
+fn search_words(result: &JobResult, client: &str) -> String {
+    let summary = &result.summary;
     let job = summary.job.to_string();
+    let labels = labels(result);
+
     let mut words = vec![summary.name.as_str(), client, &job];
-    words.extend(summary.labels.values().map(String::as_str));
+    words.extend(labels.values().map(String::as_str));
     words.extend(summary.datacenters.iter().map(|datacenter| datacenter.name.as_str()));
     words.join(" ").to_lowercase()
 }
@@ -158,9 +164,20 @@ fn insert_source(
     Ok(())
 }
 
-fn insert_labels(transaction: &Transaction<'_>, job: &str, summary: &Summary) -> Result<()> {
+/// The labels of the test. A run with two builds also gets one that names the old build.
+fn labels(result: &JobResult) -> BTreeMap<String, String> {
+    let mut labels = result.summary.labels.clone();
+    if let Some(pairing) = result.plan.pairing() {
+        let servers = pairing.terms.servers.join(", ");
+        let old_build = if servers.is_empty() { "an old build".to_owned() } else { servers };
+        labels.entry(Run::AGAINST_LABEL.to_owned()).or_insert(old_build);
+    }
+    labels
+}
+
+fn insert_labels(transaction: &Transaction<'_>, job: &str, result: &JobResult) -> Result<()> {
     let mut insert = transaction.prepare("INSERT INTO labels VALUES (?1, ?2, ?3)")?;
-    for (name, value) in &summary.labels {
+    for (name, value) in labels(result) {
         insert.execute(params![job, name, value])?;
     }
     Ok(())

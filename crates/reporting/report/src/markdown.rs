@@ -4,7 +4,9 @@
 //! mention, or markup.
 
 use hyperscale_model::Verdict;
-use hyperscale_results::{Comparison, JobResult, Summary, amount, count, plain, share, us};
+use hyperscale_results::{
+    Change, Comparison, JobResult, Summary, amount, count, plain, share, signed_percent, us,
+};
 
 use crate::terminal::wrapped_summary_text;
 use crate::view::ReportView;
@@ -82,21 +84,8 @@ fn titled_list(title: &str, lines: &[String]) -> Option<String> {
 
 /// The comparison of two builds: each step's typical latency, and any other metric that stands out.
 fn builds_section(comparison: &Comparison) -> Vec<String> {
-    let shown =
-        comparison.changes.iter().filter(|it| it.interval.is_some() || it.is_real || it.is_suspect);
-    let rows = shown.map(|change| {
-        let sign = match (change.is_real, change.is_worse) {
-            (true, true) => "✗",
-            (true, false) => "✓",
-            (false, _) if change.is_uncertain => "?",
-            (false, _) => "=",
-        };
-        let [old, new] = [change.before, change.after].map(|value| amount(value, &change.unit));
-        let percent = change.percent().map(|percent| format!("{percent:+.1} %"));
-        let interval = change.interval.map(|interval| interval.to_string());
-        let [percent, interval] = [percent, interval].map(Option::unwrap_or_default);
-        row([sign.to_owned(), code_cell(&change.name), old, new, percent, interval])
-    });
+    let is_notable = |it: &&Change| it.interval.is_some() || it.is_real || it.is_suspect;
+    let rows = comparison.changes.iter().filter(is_notable).map(change_row);
     let head =
         "| | Metric | Old build | New build | Change | 90 % interval |\n|---|---|--:|--:|--:|--:|";
 
@@ -109,6 +98,21 @@ fn builds_section(comparison: &Comparison) -> Vec<String> {
         verdict(&comparison.headline)
     );
     std::iter::once(title).chain(table(head, rows.collect())).chain(remarks).collect()
+}
+
+fn change_row(change: &Change) -> String {
+    let sign = match (change.is_real, change.is_worse) {
+        (true, true) => "✗",
+        (true, false) => "✓",
+        (false, _) if change.is_uncertain => "?",
+        (false, _) => "=",
+    };
+    let old = amount(change.before, &change.unit);
+    let new = amount(change.after, &change.unit);
+    let percent = change.percent().map(signed_percent).unwrap_or_default();
+    let interval = change.interval.map(|interval| interval.to_string()).unwrap_or_default();
+
+    row([sign.to_owned(), code_cell(&change.name), old, new, percent, interval])
 }
 
 fn key_metric_table(view: &ReportView) -> Option<String> {

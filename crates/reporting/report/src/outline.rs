@@ -156,13 +156,16 @@ pub fn outline_with(
 
     let mut requests = total_requests(&workflows);
     let mut cores = peak_cores(&workflows, &periods);
-    if plan.pairing().is_some() {
+    if let Some(pairing) = plan.pairing() {
         requests.count = requests.count.saturating_mul(2);
         cores = cores.saturating_mul(2);
         notes.push(
             "the total load is doubled: the old and the new build each get the load of these workflows"
                 .to_owned(),
         );
+        if !pairing.terms.servers.is_empty() {
+            notes.push(format!("the old build is at {}", pairing.terms.servers.join(", ")));
+        }
     }
 
     Outline {

@@ -113,6 +113,24 @@ fn a_script_runs_its_setup_for_each_build_and_draws_the_same_random_values() {
 }
 
 #[test]
+fn plan_history_and_compare_know_the_old_build() {
+    let world = World::quiet();
+    let (old, new) = (build("older", 10), build("newer", 150));
+    let test = format!("{}/work -n 40 --vus 4 --against {}", new.url(), old.url());
+    world.run(format!("run {test}").split(' ')).expect(99);
+
+    let plan = world.run(format!("plan {test}").split(' '));
+    let history = world.run(["history"]);
+    let compared = world.run(["compare", "--check"]);
+
+    assert!(plan.stdout.contains(&format!("the old build is at {}", old.url())), "{plan}");
+    assert_eq!(history.stdout.lines().count(), 1, "{history}");
+    assert!(history.stdout.contains(&format!("against {}", old.url())), "{history}");
+    compared.expect(99);
+    assert!(compared.stdout.contains(&format!("old build: {}", old.url())), "{compared}");
+}
+
+#[test]
 fn a_run_that_has_compared_no_step_with_the_old_build_does_not_pass() {
     let world = World::quiet();
     let (old, new) = (build("older", 0), build("newer", 0));

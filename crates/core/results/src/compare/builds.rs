@@ -241,7 +241,7 @@ fn uncertainty(
 
     let medians: Vec<_> = latencies.iter().filter(|it| it.percentile == Percentile::P50).collect();
     paired::undecided_reason(changes, range, measured)
-        .or_else(|| Some(Uncertainty::of_metrics(runs, &medians, changes)?.in_words()))
+        .or_else(|| Some(Uncertainty::of_metrics(runs, &medians, changes)?.about_builds()))
 }
 
 /// Names the servers of both builds.

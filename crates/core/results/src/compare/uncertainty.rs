@@ -147,6 +147,18 @@ impl<'a> Uncertainty<'a> {
         medians.iter().all(|median| median.change.is_uncertain).then_some(Self::FewRequests)
     }
 
+    /// The reason in a comparison of two builds, which are not two runs.
+    pub(super) fn about_builds(&self) -> String {
+        match self {
+            Self::NoCommonStep => "no step has succeeded in both builds".to_owned(),
+            Self::Unanswered(step) => format!("no request of {step} ended in the new build"),
+            Self::FewRequests => format!(
+                "there are too few requests to compare latencies; a step needs {REQUESTS_MIN} for each build"
+            ),
+            Self::Run { .. } | Self::Noise { .. } | Self::Suspect(_) => self.in_words(),
+        }
+    }
+
     pub(super) fn in_words(&self) -> String {
         match self {
             Self::Run { which, flaw } => flaw.in_words(which),

@@ -69,7 +69,9 @@ pub(super) fn requests_during(
     let points = PeriodStats::between(series, time_ms.start, time_ms.end);
     match subject {
         Subject::All => with_total_samples(points, |samples| merge_samples(samples)),
-        Subject::Step(..) => merge_samples(samples_by_step(points).get(subject).into_iter().flatten()),
+        Subject::Step(..) => {
+            merge_samples(samples_by_step(points).get(subject).into_iter().flatten())
+        }
     }
 }
 

@@ -5,7 +5,9 @@
 
 use hyperscale_model::WorkflowIndex;
 
-use super::throughput::{Completed, iteration_seconds, requests_per_iteration, success_rate, successes};
+use super::throughput::{
+    Completed, iteration_seconds, requests_per_iteration, success_rate, successes,
+};
 use super::{EvaluatedRamp, Level, QUEUE_SECONDS};
 use crate::period::PeriodStats;
 use crate::statistics::median;
@@ -26,7 +28,8 @@ impl<'a> EvaluatedRamp<'a> {
             let load = loads.iter().find(|(index, _)| *index == workflow).map(|(_, load)| *load);
             let counted = self.counted_rate(workflow, &levels, load);
             let vus = self.curve.looping_vus(workflow, reached_ms).map(|vus| load.unwrap_or(vus));
-            let smoothed = vus.and_then(|vus| self.rate_without_waves(workflow, &levels, vus, counted));
+            let smoothed =
+                vus.and_then(|vus| self.rate_without_waves(workflow, &levels, vus, counted));
             rate += smoothed.unwrap_or(counted);
         }
 
@@ -36,10 +39,16 @@ impl<'a> EvaluatedRamp<'a> {
     }
 
     /// The rate of a workflow's successes in some levels, scaled to `load` if it is part of the ramp.
-    fn counted_rate(&self, workflow: WorkflowIndex, levels: &[&Level<'a>], load: Option<f64>) -> f64 {
+    fn counted_rate(
+        &self,
+        workflow: WorkflowIndex,
+        levels: &[&Level<'a>],
+        load: Option<f64>,
+    ) -> f64 {
         // On average, a request follows the start of its iteration by half an iteration. Only in the
         // first level, the first step has its whole load at once.
-        let has_first_level = levels.first().is_some_and(|level| std::ptr::eq(*level, self.below.as_ptr()));
+        let has_first_level =
+            levels.first().is_some_and(|level| std::ptr::eq(*level, self.below.as_ptr()));
         let delay_ms = if has_first_level { 0 } else { self.curve.propagation_ms() / 2 };
 
         let mut requests = 0.0;
@@ -47,7 +56,8 @@ impl<'a> EvaluatedRamp<'a> {
         for Level { period, .. } in levels {
             let applied = self.curve.workflow_load(workflow, period, delay_ms);
             requests += successes(&self.result.plan, workflow, period);
-            seconds_at_load += period.length().as_secs_f64() * load.map_or(1.0, |load| applied / load);
+            seconds_at_load +=
+                period.length().as_secs_f64() * load.map_or(1.0, |load| applied / load);
         }
         requests / f64::max(seconds_at_load, 1e-3)
     }
@@ -65,9 +75,12 @@ impl<'a> EvaluatedRamp<'a> {
         let plan = &self.result.plan;
         let periods = || levels.iter().map(|level| &level.period);
         let whole_run = PeriodStats::of(&self.result.series);
-        let wave = vus * requests_per_iteration(plan, workflow, &whole_run)? * success_rate(plan, workflow, periods());
+        let wave = vus
+            * requests_per_iteration(plan, workflow, &whole_run)?
+            * success_rate(plan, workflow, periods());
 
-        let durations: Vec<f64> = periods().filter_map(|period| iteration_seconds(plan, workflow, period)).collect();
+        let durations: Vec<f64> =
+            periods().filter_map(|period| iteration_seconds(plan, workflow, period)).collect();
         let rate = wave / median(durations)?;
 
         let seconds: f64 = periods().map(|period| period.length().as_secs_f64()).sum();

@@ -97,6 +97,17 @@ fn noise_that_hits_both_builds_hides_no_regression_and_causes_none() {
 }
 
 #[test]
+fn the_headline_names_the_typical_latency_that_has_decided() {
+    for seed in 0..10 {
+        let result = run([USUAL, Pay { slowdown: 3.0, ..USUAL }], 0.5, seed, &[]);
+
+        let headline = &comparison(&result).headline;
+
+        assert!(headline.starts_with("WORSE: typical latency of browse/pay rose"), "{headline}");
+    }
+}
+
+#[test]
 fn the_interval_contains_the_true_change_nine_times_in_ten() {
     let contains_truth = |seed: &u64| {
         let result = run([USUAL, Pay { slowdown: 1.2, ..USUAL }], 0.5, *seed, &[]);
