@@ -318,7 +318,7 @@ impl<'a> Curve<'a> {
             return None;
         }
 
-        let start_ms = intervals[onset].time_ms.start;
+        let start_ms = self.start_of_rise(&intervals[onset], level);
         let end_ms = intervals[high.end - 1].time_ms.end;
         let length_ms = end_ms - start_ms;
         let has_recovered = high.end < intervals.len();
@@ -366,6 +366,17 @@ impl<'a> Curve<'a> {
         };
         let backwards = (first + NORMAL_INTERVALS..first_high).rev();
         backwards.take_while(is_on_slope).last().unwrap_or(first_high)
+    }
+
+    /// When a rise began within its first interval. That can span a long time without any request.
+    fn start_of_rise(&self, first: &Interval<'_>, level: f64) -> u64 {
+        if self.statistic == Statistic::ErrorRate || !self.is_high(first, level) {
+            return first.time_ms.start;
+        }
+
+        let is_slow =
+            |sample: &&Sample<'_>| self.statistic.is_high(level, sample.slowest().as_secs_f64());
+        first.samples.iter().find(is_slow).map_or(first.time_ms.start, |sample| sample.point.at_ms)
     }
 
     /// The intervals of a range that are not high, or only by chance. Without the latter, scattered

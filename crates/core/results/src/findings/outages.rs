@@ -21,6 +21,8 @@ use crate::statistics::{median, share_rise};
 const REQUESTS_MIN: u64 = 5;
 /// A shorter burst of failures is only a spike of the error rate.
 const FAILING_MIN_MS: u64 = 1_000;
+/// If a queue exceeds the timeout for a shorter time, that is only the peak of a rise of latency.
+const OVERLOAD_MIN_MS: u64 = 1_500;
 /// A shorter hang is only a latency spike.
 const HANG_MIN_MS: u64 = 3_000;
 /// The error rate of this many samples on each side must give an outage less than this probability.
@@ -174,7 +176,14 @@ impl<'a> History<'a> {
         let kind = if without_response * 2 > failures {
             let is_overload =
                 previous.is_some_and(|sample| self.has_climbed(sample, first.slowest()));
-            if !is_overload && !self.was_silent(&(first.point.at_ms..end_ms), run) {
+            let is_brief =
+                recovered_ms.is_some() && last.point.end_ms() < first.point.at_ms + OVERLOAD_MIN_MS;
+            let is_outage = if is_overload {
+                !is_brief
+            } else {
+                self.was_silent(&(first.point.at_ms..end_ms), run)
+            };
+            if !is_outage {
                 return None;
             }
             if is_overload { OutageKind::Overload } else { OutageKind::NoResponse }

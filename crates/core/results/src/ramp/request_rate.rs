@@ -1,7 +1,7 @@
 //! Converts the limit of a ramp into successful requests per second.
 //!
 //! A single period would give a random value, so the requests are counted in the upper half of the
-//! levels that have passed, and scaled to the load of the limit.
+//! levels that have passed, or in all that had the same load, and scaled to the load of the limit.
 
 use hyperscale_model::WorkflowIndex;
 
@@ -19,7 +19,9 @@ impl<'a> EvaluatedRamp<'a> {
     /// The successful requests per second of all workflows, when their load is `holds`.
     pub(super) fn request_rate(&self, holds: f64, reached_ms: u64) -> Option<f64> {
         let levels = self.levels_until(reached_ms);
-        let levels = without_spikes(&levels[levels.len() / 2..]);
+        let final_load = levels.last()?.load;
+        let at_final_load = levels.iter().position(|level| level.load >= final_load)?;
+        let levels = without_spikes(&levels[at_final_load.min(levels.len() / 2)..]);
         let last = levels.last()?;
         let loads = self.workflow_loads(holds, reached_ms);
 

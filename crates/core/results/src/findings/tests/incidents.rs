@@ -64,6 +64,31 @@ fn vus_that_queue_at_their_start_do_not_raise_the_normal_latency() {
 }
 
 #[test]
+fn a_queue_that_touches_the_timeout_is_no_overload() {
+    let found = findings(&responding(|second| match second {
+        10..14 => ("", 480 * (second - 9)),
+        14 => ("timeout", 2_000),
+        15 => ("", 900),
+        _ => ("", 60),
+    }));
+
+    assert!(found[0].starts_with("Latency spiked at +00:10"), "{found:?}");
+    assert!(found.iter().all(|it| !it.starts_with("Overload")), "{found:?}");
+}
+
+#[test]
+fn a_rise_after_a_time_without_requests_begins_with_its_first_slow_request() {
+    let found = findings(&steady(|second| match second {
+        0..8 => vec![(0, 30, vec![("", 40)])],
+        8 => vec![(0, 2, vec![("", 40)])],
+        9..13 => Vec::new(),
+        _ => vec![(0, 30, vec![("", 900)])],
+    }));
+
+    assert!(found[0].starts_with("Latency rose at +00:13"), "{found:?}");
+}
+
+#[test]
 fn a_rate_limit_is_no_outage_and_no_change_of_latency() {
     let found = findings(&responding(|second| match second {
         7..12 => ("refused", 2),
