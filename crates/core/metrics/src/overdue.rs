@@ -69,7 +69,7 @@ pub struct Unfinished<H> {
     pub cut: AllSeries<H>,
     /// Ages of the overdue ones. Their series include them.
     pub overdue: AllSeries<H>,
-    /// Counters of the values that were not recorded because a request failed.
+    /// Counters of the values that were not recorded, because a request failed or could not measure them.
     pub unrecorded: AllSeries<H>,
     /// The messages with each kind of stamp, until [`OverdueClassifier::classify`] runs. They stay
     /// in the window that reported them, so they are never subtracted.

@@ -53,7 +53,12 @@ impl StepSeries {
         Self { index, is_measured_by_call, stats: Cell::default() }
     }
 
+    /// Records a sample, which can be [`UNKNOWN_VALUE`](hyperscale_protocol::spec::UNKNOWN_VALUE).
     pub(crate) fn record(&self, run: &Run, value: f64) {
+        if value.is_nan() {
+            return run.recorder.borrow_mut().unrecorded(self.index);
+        }
+
         self.stats.set(self.stats.get().with(value));
         run.record_now(self.index, value);
     }

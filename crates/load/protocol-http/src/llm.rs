@@ -9,8 +9,11 @@ mod chunk;
 mod content;
 mod limits;
 mod metrics;
+mod pace;
 mod prompt;
 mod reply;
+mod size;
+mod usage;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -59,8 +62,12 @@ static SECTION: Section = Section {
           `llm_` metrics.\n\n\
           **The time per token** covers the tokens after the first chunk. Suppose that the \
           first of 20 tokens arrives after 300 ms, and the response ends after 1,250 ms. Then \
-          `llm_per_token` is 950 ms / 19 = 50 ms. Reasoning tokens that the server does not \
-          stream are left out.\n\n\
+          `llm_per_token` is 950 ms / 19 = 50 ms.\n\n\
+          **Hidden reasoning** is left out of `llm_per_token` and `llm_speed`, and so is reasoning \
+          that the server only summarizes. If the server reports more tokens than it can have \
+          streamed, and does not say how many are reasoning, both values are unknown. A threshold \
+          that unknown values could fail is inconclusive. This includes a threshold on `llm_good`, \
+          unless the chunks prove that the `per_token` limit was met.\n\n\
           A response has no time per token if its first chunk contains a large part of the \
           output, or begins a tool call. The `per_token` limit then applies to the longest time \
           that the tokens could have taken. If a response begins with a tool call, the \

@@ -191,6 +191,10 @@ pub struct MetricSpec {
     pub depends_on_delivery: bool,
 }
 
+/// The value of a sample that a call should have, but could not measure. Thresholds assume the worst
+/// of it.
+pub const UNKNOWN_VALUE: f64 = f64::NAN;
+
 impl MetricSpec {
     pub const fn new(name: &'static str, kind: MetricKind, unit: Unit, doc: &'static str) -> Self {
         Self { name, kind, unit, doc, is_balance: false, depends_on_delivery: false }

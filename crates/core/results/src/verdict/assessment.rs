@@ -31,6 +31,8 @@ pub enum Doubt {
     Unanswered(u64),
     /// This number of iterations ended before recording its metric.
     Unfinished(u64),
+    /// This number of requests could not measure its metric, which belongs to their protocol.
+    Unmeasured(u64),
     /// About this number of deliveries of stamped messages never happened.
     Undelivered(u64),
     /// Up to this number of requests were lost with a worker or a datacenter.
@@ -77,6 +79,13 @@ impl fmt::Display for Doubt {
             }
             Self::Unfinished(count) => {
                 write!(f, "{} could make it fail", pluralize(*count, "unfinished iteration"))
+            }
+            Self::Unmeasured(count) => {
+                write!(
+                    f,
+                    "{} with an unknown value could make it fail",
+                    pluralize(*count, "request")
+                )
             }
             Self::Undelivered(count) => {
                 write!(f, "{} could make it fail", pluralize(*count, "undelivered message"))

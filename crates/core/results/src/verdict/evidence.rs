@@ -274,8 +274,11 @@ impl Evaluation<'_> {
             return Some(Doubt::Undelivered(count));
         }
 
-        let is_built_in = metric_source(self.threshold).is_some();
-        Some(if is_built_in { Doubt::Unanswered(unknown) } else { Doubt::Unfinished(unknown) })
+        Some(match metric_source(self.threshold) {
+            Some(_built_in) => Doubt::Unanswered(unknown),
+            None if samples.is_of_protocol => Doubt::Unmeasured(unknown),
+            None => Doubt::Unfinished(unknown),
+        })
     }
 
     /// A doubt if requests whose metrics were lost could make the threshold fail.

@@ -35,6 +35,8 @@ pub(super) struct MetricSamples<'a> {
     slowest: Option<Duration>,
     /// For a counter, the number of requests or iterations that could add to it.
     additions: u64,
+    /// Whether a protocol records the metric with each request.
+    pub(super) is_of_protocol: bool,
 }
 
 /// Samples whose values are unknown, although their workers reported.
@@ -133,7 +135,7 @@ impl<'a> MetricSamples<'a> {
         } else {
             finished_iterations(threshold, scopes).unwrap_or(requests)
         };
-        Self { threshold, values, unknown, reported, slowest, additions }
+        Self { threshold, values, unknown, reported, slowest, additions, is_of_protocol }
     }
 
     pub(super) const fn values(&self) -> Option<&Values<Histogram>> {
@@ -358,8 +360,9 @@ fn is_recorded_by_steps(
     threshold: &Threshold,
     scopes: &[DatacenterMetrics<'_, SparseHistogram>],
 ) -> bool {
-    let mut series = scopes.iter().flat_map(|scope| &scope.stats.series);
-    series.any(|(key, _)| key.metric == threshold.metric && key.tags.get("step").is_some())
+    let lists =
+        scopes.iter().flat_map(|scope| [&scope.stats.series, &scope.stats.unfinished.unrecorded]);
+    lists.flatten().any(|(key, _)| key.metric == threshold.metric && key.tags.get("step").is_some())
 }
 
 /// The overdue iterations that could have recorded a threshold's metric.

@@ -5,23 +5,25 @@
 
 use serde_json::Value;
 
+use crate::llm::size::Size;
+use crate::llm::usage::Usage;
+
 /// One event of a stream, or a whole response that was not streamed.
 #[derive(Debug, Default)]
 pub(super) struct Chunk<'a> {
     pub(super) text: String,
-    pub(super) reasoning_bytes: usize,
+    /// The size of the reasoning, or of a summary in its place.
+    pub(super) reasoning: Size,
+    /// Whether this is a summary, a signature, or an encrypted form of the real reasoning.
+    pub(super) withholds_reasoning: bool,
     /// The size of the text with which the model declines to answer.
-    refusal_bytes: usize,
+    refusal: Size,
     pub(super) tools: Vec<ToolPart<'a>>,
     pub(super) embedding: Option<&'a Value>,
     pub(super) finish_reason: Option<&'a str>,
     /// Whether this chunk ends the stream.
     pub(super) is_end: bool,
-    pub(super) input_tokens: Option<u32>,
-    /// Cached input tokens, which Anthropic does not include in `input_tokens`.
-    pub(super) cached_tokens: u32,
-    pub(super) output_tokens: Option<u32>,
-    pub(super) reasoning_tokens: Option<u32>,
+    pub(super) usage: Usage,
     pub(super) error: Option<String>,
 }
 
@@ -38,8 +40,8 @@ pub(super) struct ToolPart<'a> {
 
 impl<'a> Chunk<'a> {
     pub(super) fn parse(json: &'a Value) -> Self {
-        let mut chunk = Self { error: error_of(json), ..Self::default() };
-        chunk.read_usage(&json["usage"]);
+        let mut chunk =
+            Self { error: error_of(json), usage: Usage::parse(&json["usage"]), ..Self::default() };
 
         let delta = &json["delta"];
         match text(&json["type"]) {
@@ -49,20 +51,22 @@ impl<'a> Chunk<'a> {
                 chunk.finish_reason = json["stop_reason"].as_str();
             }
             "message_start" => {
-                chunk.read_usage(&json["message"]["usage"]);
-                // This count is preliminary. The final count comes with `message_delta`.
-                chunk.output_tokens = None;
+                chunk.usage = Usage::parse(&json["message"]["usage"]);
+                // These counts are preliminary. The final ones come with `message_delta`.
+                chunk.usage.output = None;
+                chunk.usage.reasoning = None;
             }
             "content_block_start" => chunk.read_block(&json["content_block"]),
             "content_block_delta" => chunk.read_block(delta),
             "message_delta" => chunk.finish_reason = delta["stop_reason"].as_str(),
             "message_stop" => chunk.is_end = true,
 
-            // OpenAI's Responses API. Events with a summary of the reasoning are ignored, because a
-            // summary does not show when the reasoning tokens were generated.
+            // OpenAI's Responses API. A summary of the reasoning is not output, because it does not
+            // show when the reasoning tokens were generated.
+            "response.reasoning_summary_text.delta" => chunk.withholds_reasoning = true,
             "response.output_text.delta" => chunk.text.push_str(text(delta)),
-            "response.reasoning_text.delta" => chunk.reasoning_bytes = text(delta).len(),
-            "response.refusal.delta" => chunk.refusal_bytes = text(delta).len(),
+            "response.reasoning_text.delta" => chunk.reasoning = Size::of(text(delta)),
+            "response.refusal.delta" => chunk.refusal = Size::of(text(delta)),
             "response.function_call_arguments.delta" | "response.custom_tool_call_input.delta" => {
                 chunk.continue_tool(text(delta))
             }
@@ -90,32 +94,22 @@ impl<'a> Chunk<'a> {
         chunk
     }
 
-    /// The size of all kinds of output in this chunk. Zero means that it carries only metadata.
-    pub(super) fn output_bytes(&self) -> usize {
-        let tool_bytes: usize =
-            self.tools.iter().map(|part| part.name.len() + part.arguments.len()).sum();
-        let embedding_size = self.embedding.map_or(0, embedding_size);
-        self.text.len() + self.reasoning_bytes + self.refusal_bytes + tool_bytes + embedding_size
+    /// The size of all output in this chunk, apart from reasoning.
+    pub(super) fn answer_size(&self) -> Size {
+        let mut size = Size::of(&self.text);
+        size += self.refusal;
+        size += Size::opaque(self.embedding.map_or(0, embedding_size));
+        for part in &self.tools {
+            size += Size::of(part.name);
+            size += Size::of(&part.arguments);
+        }
+        size
     }
 
-    /// Reads the token counts, which have different names in different APIs.
-    fn read_usage(&mut self, usage: &Value) {
-        self.input_tokens =
-            count(&usage["prompt_tokens"]).or_else(|| count(&usage["input_tokens"]));
-        self.output_tokens =
-            count(&usage["completion_tokens"]).or_else(|| count(&usage["output_tokens"]));
-        self.reasoning_tokens = count(&usage["completion_tokens_details"]["reasoning_tokens"])
-            .or_else(|| count(&usage["output_tokens_details"]["reasoning_tokens"]));
-
-        // Proxies send Anthropic's cache fields next to `prompt_tokens`, which already includes
-        // them.
-        self.cached_tokens = if usage.get("prompt_tokens").is_some() {
-            0
-        } else {
-            let read = count(&usage["cache_read_input_tokens"]).unwrap_or(0);
-            let created = count(&usage["cache_creation_input_tokens"]).unwrap_or(0);
-            read.saturating_add(created)
-        };
+    /// Whether this chunk only concludes the reply, and so does not stand for a token.
+    pub(super) fn is_conclusion(&self) -> bool {
+        let has_output = self.answer_size().bytes + self.reasoning.bytes > 0;
+        !has_output && (self.is_end || self.finish_reason.is_some() || self.usage.output.is_some())
     }
 
     /// Reads a response from the Responses API that was not streamed.
@@ -133,7 +127,7 @@ impl<'a> Chunk<'a> {
 
     /// Reads the usage and the final status of a response from the Responses API.
     fn read_response_status(&mut self, response: &'a Value) {
-        self.read_usage(&response["usage"]);
+        self.usage = Usage::parse(&response["usage"]);
         self.error = error_of(response).or_else(|| {
             (response["status"] == "failed").then(|| "the response has failed".to_owned())
         });
@@ -143,11 +137,17 @@ impl<'a> Chunk<'a> {
 
     /// Reads a typed piece of output: a content block, a delta for a block, or an output item.
     fn read_block(&mut self, block: &'a Value) {
+        // Anthropic signs its reasoning, of which it shows at most a summary.
+        self.withholds_reasoning |= !text(&block["signature"]).is_empty();
+
         match text(&block["type"]) {
             "text" | "text_delta" | "output_text" => self.text.push_str(text(&block["text"])),
-            "thinking" | "thinking_delta" => self.reasoning_bytes += text(&block["thinking"]).len(),
-            "reasoning_text" => self.reasoning_bytes += text(&block["text"]).len(),
-            "refusal" => self.refusal_bytes += text(&block["refusal"]).len(),
+            "thinking" | "thinking_delta" => self.reasoning += Size::of(text(&block["thinking"])),
+            "reasoning_text" => self.reasoning += Size::of(text(&block["text"])),
+            "redacted_thinking" | "reasoning.summary" | "reasoning.encrypted" => {
+                self.withholds_reasoning = true
+            }
+            "refusal" => self.refusal += Size::of(text(&block["refusal"])),
             "input_json_delta" => self.continue_tool(text(&block["partial_json"])),
             "tool_use" | "server_tool_use" | "function_call" | "custom_tool_call" => {
                 self.tools.push(ToolPart {
@@ -176,9 +176,12 @@ impl<'a> Chunk<'a> {
         }
 
         // The reasoning has two possible names, and counts once if a server sends both.
-        self.reasoning_bytes +=
-            text(&part["reasoning_content"]).len().max(text(&part["reasoning"]).len());
-        self.refusal_bytes += text(&part["refusal"]).len();
+        let reasoning = [&part["reasoning_content"], &part["reasoning"]].map(text);
+        self.reasoning +=
+            Size::of(reasoning.into_iter().find(|text| !text.is_empty()).unwrap_or_default());
+        // OpenRouter says here what kind of reasoning it passes on.
+        items(&part["reasoning_details"]).iter().for_each(|detail| self.read_block(detail));
+        self.refusal += Size::of(text(&part["refusal"]));
 
         for call in items(&part["tool_calls"]) {
             self.read_function(call["index"].as_u64(), &call["function"]);
@@ -233,10 +236,6 @@ fn embedding_size(embedding: &Value) -> usize {
         Value::String(base64) => base64.len(),
         _ => 0,
     }
-}
-
-fn count(value: &Value) -> Option<u32> {
-    u32::try_from(value.as_u64()?).ok()
 }
 
 fn text(value: &Value) -> &str {

@@ -42,8 +42,8 @@ pub(crate) const METRICS: &[MetricSpec] = &[
         "llm_speed",
         MetricKind::Distribution,
         Unit::NONE,
-        "The tokens per second that one user sees: the output tokens divided by the duration of \
-         the request",
+        "The tokens per second that one user sees: the output tokens without hidden reasoning, \
+         divided by the duration of the request",
     ),
     MetricSpec::counter("llm_input_tokens", "The number of input tokens in completed requests"),
     MetricSpec::counter(

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use hyperscale_mock_server::{MockServer, Response};
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{Process, WITHIN, World, free_addresses, get_json, until};
+use serde_json::json;
 
 use super::{fails_at_bad_servers, metric, on_one_and_three_workers, port, python, run_once};
 
@@ -74,6 +75,85 @@ fn responses_of_a_model_are_read_and_failures_include_its_message() {
     assert_eq!(outcomes, ["ok", "ok", "ok", "protocol", "http_4xx", "reset", "ok"], "{shown}");
     assert!(shown.contains("Incorrect API key") && !shown.contains("sk-wrong"), "{shown}");
     fails_at_bad_servers(&world, "llm: { url: 'http://ADDRESS', model: m, prompt: hi }");
+}
+
+#[needs("python:anthropic", "python:openai")]
+#[test]
+fn each_kind_of_reasoning_is_read_as_the_official_sdks_read_it() {
+    const SECONDS_PER_TOKEN: f64 = 0.03;
+    let world = World::new();
+    let server = Process::start(&mut python(&world, "reasoning_model.py"));
+    let address = format!("127.0.0.1:{}", server.announced("listening on"));
+
+    for api in ["messages", "chat", "responses"] {
+        for model in
+            ["visible", "summarized", "hidden", "visible+tool", "summarized+tool", "hidden+tool"]
+        {
+            let reading = get_json(&address, &format!("/reading/{api}/{model}")).unwrap();
+            let calls = reading["calls"].as_array().unwrap();
+            let mut checks = vec![
+                format!(r#"json("$.text") == {}"#, reading["text"]),
+                format!(r#"json("$.tool_calls").size() == {}"#, calls.len()),
+            ];
+            for call in calls {
+                checks.push(format!(r#"json("$.tool_calls[0].name") == {}"#, call[0]));
+                checks.push(format!(
+                    r#"json("$.tool_calls[0].arguments.city") == {}"#,
+                    call[1]["city"]
+                ));
+            }
+            let llm = json!({ "url": format!("http://{address}"), "api": api, "model": model, "prompt": "hi", "max_tokens": 1000 });
+            let steps = [json!({ "llm": llm, "check": checks })];
+            let test = json!({ "workflows": { "main": { "load": "once", "steps": steps } } });
+
+            let (ended, summary) = world.run_test(&world.write("test.yaml", test.to_string()), &[]);
+
+            let context = format!("{api}, {model}: {reading}\n{ended}");
+            assert_eq!(summary["totals"]["outcomes"]["ok"], 1, "{context}");
+            let [input, output, reasoning] =
+                ["input", "output", "reasoning"].map(|name| reading[name].as_f64().unwrap());
+            let counts = ["llm_input_tokens", "llm_output_tokens"]
+                .map(|name| metric(&summary, name, "count"));
+            assert_eq!(counts, [Some(input), Some(output)], "{context}");
+
+            let shown = if model.starts_with("visible") { output } else { output - reasoning };
+            let seconds = summary["latency_us"]["max"].as_f64().unwrap() / 1e6;
+            let speed = metric(&summary, "llm_speed", "max").unwrap();
+            assert!((0.9..2.0).contains(&(speed * seconds / shown)), "{context}");
+            // A busy machine shifts the arrivals, but hidden tokens would make the time 30 times too short.
+            let per_token = metric(&summary, "llm_per_token", "max").unwrap();
+            assert!(per_token > SECONDS_PER_TOKEN / 3.0, "{context}");
+        }
+    }
+}
+
+#[test]
+fn a_threshold_is_inconclusive_if_the_reported_tokens_cannot_have_been_streamed() {
+    let world = World::new();
+    let server = MockServer::http(|_| {
+        let word = json!({ "choices": [{ "delta": { "content": " word" } }] });
+        let usage =
+            json!({ "choices": [], "usage": { "prompt_tokens": 1, "completion_tokens": 920 } });
+        let words = format!("data: {word}\n\n").repeat(20);
+        Response::ok()
+            .header("content-type", "text/event-stream")
+            .body(format!("{words}data: {usage}\n\ndata: [DONE]\n\n"))
+    });
+    let test = format!(
+        "thresholds: [ llm_per_token.p95 < 50ms ]
+workflows:
+  main:
+    load: {{ vus: 1, iterations: 3 }}
+    steps:
+      - llm: {{ url: '{}', model: m, prompt: hi }}",
+        server.url()
+    );
+
+    let (ended, summary) = world.run_test(&world.write("test.yaml", test), &[]);
+
+    ended.expect(115);
+    let reason = summary["inconclusive"].as_str().unwrap();
+    assert!(reason.contains("3 requests with an unknown value"), "{ended}");
 }
 
 #[test]

@@ -640,7 +640,7 @@ fn the_metric_of_a_protocol_lacks_only_the_requests_of_its_step() {
 
     assert_eq!(
         [state("w/a"), state("w/b")],
-        ["10 unfinished iterations could make it fail", "held"]
+        ["10 requests with an unknown value could make it fail", "held"]
     );
 }
 

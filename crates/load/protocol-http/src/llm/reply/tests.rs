@@ -4,7 +4,7 @@ use super::*;
 use crate::llm::metrics::METRICS;
 
 const ROLE: &str = r#"{"choices":[{"delta":{"role":"assistant","content":""}}]}"#;
-const WORD: &str = r#"{"choices":[{"delta":{"content":"a"}}]}"#;
+const WORD: &str = r#"{"choices":[{"delta":{"content":" word"}}]}"#;
 const USAGE: &str = r#"{"choices":[],"usage":{"prompt_tokens":7,"completion_tokens":5}}"#;
 
 const STOP: &str = r#"{"choices":[{"delta":{},"finish_reason":"stop"}]}"#;
@@ -27,6 +27,115 @@ fn the_time_per_token_has_only_tokens_that_were_timed() {
     assert!(!of(&[WORD, WORD], 5, 0).contains("per_token"));
     let call = of(&[ROLE, CALL, CALL, STOP], 29, 0);
     assert!(!call.contains("_token=") && call.contains("first_tool_call=0.2"), "{call}");
+}
+
+const THINKING: &str = r#"{"type":"content_block_delta","delta":{"type":"thinking_delta","thinking":" some more thought"}}"#;
+const SIGNATURE: &str =
+    r#"{"type":"content_block_delta","delta":{"type":"signature_delta","signature":"c2ln"}}"#;
+const TEXT: &str = r#"{"type":"content_block_delta","delta":{"type":"text_delta","text":" word"}}"#;
+
+/// The samples of an Anthropic reply with a limit of 50 ms for each token, and these token counts.
+fn anthropic_samples(chunks: &[&[&str]], output: u32, thinking: Option<u32>) -> String {
+    let details = thinking.map(|tokens| json!({ "thinking_tokens": tokens }));
+    let usage = json!({ "output_tokens": output, "output_tokens_details": details });
+    let end =
+        json!({ "type": "message_delta", "delta": { "stop_reason": "end_turn" }, "usage": usage });
+
+    let limits = Limits { per_token: Some(Duration::from_millis(50)), ..Limits::default() };
+    samples(&[&chunks.concat()[..], &[&end.to_string()]].concat(), true, limits).unwrap()
+}
+
+#[test]
+fn hidden_or_summarized_reasoning_does_not_make_a_model_faster() {
+    let hidden = anthropic_samples(&[&[SIGNATURE], &[TEXT; 18]], 918, Some(900));
+    let summarized =
+        anthropic_samples(&[&[THINKING; 20], &[SIGNATURE], &[TEXT; 18]], 118, Some(100));
+
+    assert!(hidden.starts_with("per_token=0.1 speed=9 output_tokens=918 goodput=0 "), "{hidden}");
+    assert!(
+        summarized.starts_with("per_token=0.1 speed=4.5 output_tokens=118 goodput=0 "),
+        "{summarized}"
+    );
+}
+
+#[test]
+fn reasoning_that_is_streamed_token_by_token_is_timed() {
+    for thinking in [None, Some(30)] {
+        let found = anthropic_samples(&[&[THINKING; 30], &[SIGNATURE]], 30, thinking);
+
+        assert!(found.starts_with("per_token=0.1 speed=9.375 "), "{found}");
+    }
+}
+
+#[test]
+fn tokens_that_cannot_have_been_streamed_leave_the_speed_unknown() {
+    let cases = [
+        anthropic_samples(&[&[TEXT; 20]], 80, None),
+        anthropic_samples(&[&[TEXT; 20]], 920, Some(100)),
+        anthropic_samples(&[&[THINKING; 9], &[SIGNATURE], &[TEXT; 20]], 60, None),
+    ];
+
+    for found in cases {
+        assert!(found.starts_with("per_token=NaN speed=NaN "), "{found}");
+        assert!(found.contains("goodput=NaN good=NaN"), "{found}");
+    }
+}
+
+#[test]
+fn hidden_reasoning_within_an_answer_leaves_its_time_per_token_unknown() {
+    let found = anthropic_samples(&[&[TEXT; 10], &[SIGNATURE], &[TEXT; 8]], 918, Some(900));
+
+    assert!(found.starts_with("per_token=NaN speed=9 "), "{found}");
+}
+
+#[test]
+fn hidden_reasoning_does_not_excuse_a_slow_tool_call() {
+    let limits = Limits { per_token: Some(Duration::from_millis(20)), ..Limits::default() };
+
+    let found = samples(&[CALL, CALL, CALL, STOP, &usage(905, 900)], true, limits).unwrap();
+
+    assert!(found.contains("good=NaN"), "{found}");
+}
+
+#[test]
+fn special_tokens_without_text_are_timed_by_their_empty_chunks() {
+    const EMPTY: &str = r#"{"choices":[{"delta":{"content":""}}]}"#;
+    let end = usage(101, 0);
+
+    let chunks = [&[WORD; 20][..], &[EMPTY; 80], &[STOP, &end]].concat();
+    let found = samples(&chunks, true, Limits::default()).unwrap();
+
+    assert!(found.starts_with("per_token=0.10"), "{found}");
+}
+
+#[test]
+fn each_vendors_count_of_unseen_tokens_is_read() {
+    let cases = [
+        (json!({ "completion_tokens": 105, "reasoning_tokens": 100 }), 105),
+        (
+            json!({ "output_tokens": 105, "output_tokens_details": { "reasoning_tokens": 100 } }),
+            105,
+        ),
+        (
+            json!({ "completion_tokens": 105, "completion_tokens_details": { "rejected_prediction_tokens": 100 } }),
+            105,
+        ),
+        (
+            json!({ "prompt_tokens": 7, "completion_tokens": 5, "total_tokens": 112, "completion_tokens_details": { "reasoning_tokens": 100 } }),
+            105,
+        ),
+        (json!({ "prompt_tokens": 7, "completion_tokens": 5, "total_tokens": 112 }), 5),
+    ];
+
+    for (usage, output_tokens) in cases {
+        let end = json!({ "usage": usage }).to_string();
+        let found =
+            samples(&[WORD, WORD, WORD, WORD, WORD, &end, "[DONE]"], true, Limits::default())
+                .unwrap();
+
+        assert!(found.starts_with("per_token=0.1 "), "{usage}: {found}");
+        assert!(found.contains(&format!("output_tokens={output_tokens} ")), "{usage}: {found}");
+    }
 }
 
 #[test]
