@@ -7,6 +7,7 @@ pub(crate) mod counts;
 pub(crate) mod custom;
 pub(crate) mod format;
 pub(crate) mod names;
+pub(crate) mod periods;
 pub(crate) mod rows;
 pub(crate) mod sender;
 pub(crate) mod windows;

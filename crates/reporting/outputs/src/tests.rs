@@ -12,6 +12,7 @@ use crate::live::batch::Batch;
 use crate::live::counts::{ExponentialBuckets, lower_edge_ms};
 use crate::live::windows::{PossibleGap, Windows};
 
+mod aggregation;
 mod connections;
 mod details;
 pub(crate) mod fixtures;

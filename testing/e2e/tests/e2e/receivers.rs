@@ -8,7 +8,7 @@ use hyperscale_testkit::{
 };
 use serde_json::Value;
 
-mod distance;
+mod contract;
 
 /// Labels and tags collide with names that outputs use themselves, and step names differ only in
 /// characters that metric paths cannot contain.
@@ -358,10 +358,8 @@ for file in root.rglob("*.wsp"):
 print(json.dumps(sums))
 "#;
 
-#[needs("carbon-cache")]
-#[test]
-fn graphite_has_the_summary_by_tag() {
-    let world = World::new();
+/// The server and the address of its line receiver. It has no limit on the rate of its writes.
+fn carbon(world: &World, retentions: &str) -> (Process, String) {
     let addresses = free_addresses(2);
     let [(host, lines), (_, queries)] = [0, 1].map(|at| addresses[at].rsplit_once(':').unwrap());
     let root = world.path("").display().to_string();
@@ -372,15 +370,21 @@ fn graphite_has_the_summary_by_tag() {
          ENABLE_TAGS = False\nMAX_CREATES_PER_MINUTE = inf\nMAX_UPDATES_PER_SECOND = inf\n"
     );
     let config = world.write("carbon.conf", config);
-    world.write(
-        "storage-schemas.conf",
-        "[hyperscale]\npattern = ^hyperscale\\.\nretentions = 1s:1h\n",
-    );
+    world
+        .write("storage-schemas.conf", format!("[all]\npattern = .*\nretentions = {retentions}\n"));
     let mut carbon = world.of("carbon-cache");
-    let _server = Process::start(carbon.arg("--config").arg(config).args(["--nodaemon", "start"]));
+    let server = Process::start(carbon.arg("--config").arg(config).args(["--nodaemon", "start"]));
     until("Carbon listens", WITHIN, || std::net::TcpStream::connect(&addresses[0]).ok());
+    (server, addresses[0].clone())
+}
 
-    let (wanted, ..) = run(&world, &[format!("graphite={}", addresses[0])]);
+#[needs("carbon-cache")]
+#[test]
+fn graphite_has_the_summary_by_tag() {
+    let world = World::new();
+    let (_server, address) = carbon(&world, "1s:1h");
+
+    let (wanted, ..) = run(&world, &[format!("graphite={address}")]);
 
     until_equal(&wanted, || {
         let printed = world.of("/usr/bin/python3").args(["-c", WHISPER_SUMS]).output().ok()?;

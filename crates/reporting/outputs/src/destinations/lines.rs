@@ -8,6 +8,10 @@
 //!
 //! Late data makes a second appear again. Graphite overwrites the value of that second, so it gets
 //! the new total. StatsD and Datadog add up counters, so they get only the increase.
+//!
+//! By default, all three keep only the last value of an interval. StatsD and Datadog do that for
+//! gauges, every ten seconds, so each gauge covers the last ten seconds. Graphite does it for all
+//! values, every minute, so it gets each series a second time, with the totals of the current minute.
 
 mod series;
 
@@ -19,6 +23,8 @@ use crate::live::batch::{AlreadySent, Batch, StepStats};
 use crate::live::counts::Counts;
 use crate::live::custom::SeriesStats;
 use crate::live::format::Format;
+use crate::live::periods::RecentSeconds;
+use crate::live::windows::RETENTION_MS;
 
 pub(crate) const STATSD: OutputKind =
     OutputKind { name: "statsd", open: |destination| Ok(open(destination, Dialect::StatsD)?) };
@@ -29,6 +35,11 @@ pub(crate) const GRAPHITE: OutputKind =
 
 const STATSD_PORT: u16 = 8125;
 const GRAPHITE_PORT: u16 = 2003;
+/// The default interval at which StatsD and Datadog's agent pass on their values.
+const FLUSH_SECONDS: u64 = 10;
+/// Graphite's default resolution, and the suffix of the series that have it.
+const MINUTE_SECONDS: u64 = 60;
+const MINUTE_SUFFIX: &str = "_1m";
 /// Small enough to avoid fragmentation on usual networks.
 const DATAGRAM_BYTES_MAX: usize = 1_400;
 
@@ -48,13 +59,19 @@ fn open(destination: &str, dialect: Dialect) -> Result<OutputParts, EndpointErro
     };
 
     let naming = if dialect == Dialect::Datadog { Naming::Tags } else { Naming::Paths };
-    let format = Box::new(Lines { dialect, names: SeriesNames::new(naming) });
+    let recent = RecentSeconds::new(match dialect {
+        Dialect::StatsD | Dialect::Datadog => FLUSH_SECONDS,
+        // Late data can update any minute that overlaps the retention.
+        Dialect::Graphite => RETENTION_MS / 1_000 + MINUTE_SECONDS,
+    });
+    let format = Box::new(Lines { dialect, names: SeriesNames::new(naming), recent });
     Ok(OutputParts { format, transport })
 }
 
 struct Lines {
     dialect: Dialect,
     names: SeriesNames,
+    recent: RecentSeconds,
 }
 
 impl Format for Lines {
@@ -67,23 +84,42 @@ impl Format for Lines {
     }
 
     fn encode(&mut self, batch: &Batch) -> Vec<Vec<u8>> {
+        self.recent.add(batch);
+
+        if self.dialect == Dialect::Graphite {
+            let first = batch.end_seconds() - batch.end_seconds() % MINUTE_SECONDS;
+            let minute = self.recent.over(batch, first..=first + MINUTE_SECONDS - 1);
+            let minute = Batch { end_ms: first * 1_000, ..minute };
+            let lines = [self.lines(batch, ""), self.lines(&minute, MINUTE_SUFFIX)];
+            return vec![lines.concat().concat().into_bytes()];
+        }
+
         // The backend would count twice what another gate has sent before a failover.
-        if batch.already_sent != AlreadySent::No && self.accumulates() {
+        if batch.already_sent != AlreadySent::No {
             return Vec::new();
         }
-
-        let mut writer =
-            LineWriter { dialect: self.dialect, names: &mut self.names, batch, lines: Vec::new() };
-        writer.write_batch();
-
-        match self.dialect {
-            Dialect::StatsD | Dialect::Datadog => pack_datagrams(writer.lines),
-            Dialect::Graphite => vec![writer.lines.concat().into_bytes()],
-        }
+        let newest = self.recent.newest();
+        let interval = self.recent.over(batch, newest.saturating_sub(FLUSH_SECONDS - 1)..=newest);
+        pack_datagrams(self.lines(&interval, ""))
     }
 }
 
-/// A value of a second.
+impl Lines {
+    /// `suffix` follows the name of each value.
+    fn lines(&mut self, batch: &Batch, suffix: &str) -> Vec<String> {
+        let mut writer = LineWriter {
+            dialect: self.dialect,
+            names: &mut self.names,
+            batch,
+            suffix,
+            lines: Vec::new(),
+        };
+        writer.write_batch();
+        writer.lines
+    }
+}
+
+/// A value of a batch.
 #[derive(Clone, Copy)]
 enum Value {
     Count { total: f64, increase: f64 },
@@ -102,6 +138,7 @@ struct LineWriter<'a> {
     dialect: Dialect,
     names: &'a mut SeriesNames,
     batch: &'a Batch,
+    suffix: &'a str,
     lines: Vec<String>,
 }
 
@@ -172,7 +209,7 @@ impl LineWriter<'_> {
     fn write_value(&mut self, Series { path, tags }: &Series, name: &str, value: Value) {
         self.lines.push(match (self.dialect, value) {
             (Dialect::Graphite, Value::Count { total: value, .. } | Value::Gauge(value)) => {
-                format!("{path}.{name} {value} {}\n", self.batch.end_ms / 1_000)
+                format!("{path}.{name}{} {value} {}\n", self.suffix, self.batch.end_seconds())
             }
             (_, Value::Count { increase, .. }) => format!("{path}.{name}:{increase}|c{tags}\n"),
             // In StatsD, a value with a sign changes a gauge instead of setting it.

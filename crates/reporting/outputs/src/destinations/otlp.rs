@@ -2,8 +2,11 @@
 //!
 //! With delta temporality, a request has the increase since the previous request. With cumulative
 //! temporality, it has the totals since the start of the test.
+//!
+//! Prometheus and Mimir refuse deltas, and Prometheus before 3.9 also refuses exponential histograms
+//! by default. The output then falls back on totals, and on histograms with explicit bounds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_metrics::otlp::{self, Kind, Message, PointValue, Temporality};
 use serde_json::{Value, json};
@@ -23,6 +26,9 @@ use crate::live::names::{METRIC_NAMES, NamingRules, UniqueNames, dimensions, joi
 pub(crate) const OUTPUT: OutputKind =
     OutputKind { name: "otlp", open: |destination| Ok(open(destination)?) };
 
+/// The path of Prometheus's own receiver, whose early versions drop deltas without an error.
+const PROMETHEUS_PATH: &str = "/api/v1/otlp";
+
 #[derive(Debug, thiserror::Error)]
 enum OtlpUrlError {
     #[error("unknown temporality `{0}`; expected delta or cumulative")]
@@ -35,8 +41,10 @@ enum OtlpUrlError {
 fn open(destination: &str) -> Result<OutputParts, OtlpUrlError> {
     let mut url = parse_http_url(destination)?;
     let temporality = match take_parameter(&mut url, "temporality").as_deref() {
-        None | Some("delta") => Temporality::Delta,
-        Some("cumulative") => Temporality::Cumulative,
+        None if url.path().contains(PROMETHEUS_PATH) => Some(Temporality::Cumulative),
+        None => None,
+        Some("delta") => Some(Temporality::Delta),
+        Some("cumulative") => Some(Temporality::Cumulative),
         Some(other) => return Err(OtlpUrlError::UnknownTemporality(other.to_owned())),
     };
 
@@ -47,21 +55,31 @@ fn open(destination: &str) -> Result<OutputParts, OtlpUrlError> {
     let mut endpoint = HttpEndpoint::for_destination(url, &[("content-type", "application/json")])?;
     endpoint.rules = ResponseRules::Otlp;
 
-    let metric_names = UniqueNames::new(METRIC_NAMES, &[], []);
-    let otlp = Otlp { temporality, last_sent_ms: None, points: BTreeMap::new(), metric_names };
+    let otlp = Otlp::new(temporality, Histograms::Exponential);
     Ok(OutputParts { format: Box::new(otlp), transport: Transport::Http(endpoint) })
 }
 
 struct Otlp {
-    temporality: Temporality,
+    /// `None` means deltas, unless the backend refuses them.
+    temporality: Option<Temporality>,
+    histograms: Histograms,
     /// The timestamp of the previous request, in Unix milliseconds.
     last_sent_ms: Option<u64>,
     /// The data points of the next request.
     points: BTreeMap<Instrument, BTreeMap<Attributes, Point>>,
+    /// The totals that begin with the next request. Each is preceded by a zero, so that a rate in the
+    /// backend includes its first value.
+    new_totals: BTreeSet<(Instrument, Attributes)>,
     metric_names: UniqueNames,
 }
 
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq)]
+enum Histograms {
+    Exponential,
+    Explicit,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Instrument {
     name: String,
     unit: String,
@@ -93,6 +111,19 @@ impl Format for Otlp {
         self.last_sent_ms = Some(end_ms);
 
         vec![json!(self.request(&batch.run, start_ms, end_ms)).to_string().into_bytes()]
+    }
+
+    fn fallback(&self, refusal: &Failure) -> Option<Box<dyn Format>> {
+        let reason = refusal.to_string();
+        if self.temporality.is_none() && reason.contains("invalid temporality") {
+            Some(Box::new(Self::new(Some(Temporality::Cumulative), self.histograms)))
+        } else if self.histograms == Histograms::Exponential
+            && reason.contains("native histograms are disabled")
+        {
+            Some(Box::new(Self::new(self.temporality, Histograms::Explicit)))
+        } else {
+            None
+        }
     }
 
     fn can_join(&self) -> bool {
@@ -142,13 +173,25 @@ fn points_of(metric: &mut Value) -> Option<&mut Vec<Value>> {
 }
 
 impl Otlp {
+    fn new(temporality: Option<Temporality>, histograms: Histograms) -> Self {
+        Self {
+            temporality,
+            histograms,
+            last_sent_ms: None,
+            points: BTreeMap::new(),
+            new_totals: BTreeSet::new(),
+            metric_names: UniqueNames::new(METRIC_NAMES, &[], []),
+        }
+    }
+
     fn is_cumulative(&self) -> bool {
-        self.temporality == Temporality::Cumulative
+        self.temporality == Some(Temporality::Cumulative)
     }
 
     /// Keeps only cumulative totals. Deltas and gauges are valid for one request.
     fn discard_sent_points(&mut self) {
         let is_cumulative = self.is_cumulative();
+        self.new_totals.clear();
         for points in self.points.values_mut() {
             points.retain(|_, point| is_cumulative && !matches!(point, Point::Gauge(_)));
         }
@@ -213,26 +256,50 @@ impl Otlp {
     /// Adds a point to the total of its series. A gauge replaces the previous value instead.
     fn add_point(&mut self, name: &str, unit: &str, attributes: Attributes, point: Point) {
         let instrument = Instrument { name: name.to_owned(), unit: unit.to_owned() };
-        let points = self.points.entry(instrument).or_default();
+        let is_cumulative = self.is_cumulative();
+        let points = self.points.entry(instrument.clone()).or_default();
 
         match (points.get_mut(&attributes), point) {
             (Some(Point::Count(total)), Point::Count(increase)) => *total += increase,
             (Some(Point::Sum(total)), Point::Sum(increase)) => *total += increase,
             (Some(Point::Latencies(total)), Point::Latencies(increase)) => total.add(&increase),
             (_, point) => {
+                if is_cumulative && !matches!(point, Point::Gauge(_)) {
+                    self.new_totals.insert((instrument, attributes.clone()));
+                }
                 points.insert(attributes, point);
             }
         }
     }
 
     fn request(&self, run: &Run, start_ms: u64, end_ms: u64) -> Message {
-        let span_ns = [start_ms, end_ms].map(|ms| ms.saturating_mul(1_000_000));
+        let span_until = |end_ms: u64| [start_ms, end_ms].map(|ms| ms.saturating_mul(1_000_000));
+        let zero_ms = end_ms.saturating_sub(1_000).max(start_ms);
+        let temporality = self.temporality.unwrap_or(Temporality::Delta);
 
         let mut metrics = Vec::new();
-        for (Instrument { name, unit }, points) in &self.points {
-            let Some(kind) = points.values().next().map(Point::kind) else { continue };
-            let points = points.iter().map(|(attributes, point)| point.encode(attributes, span_ns));
-            metrics.push(otlp::metric((name, unit), kind, self.temporality, points.collect()));
+        for (instrument, points) in &self.points {
+            let Some(first) = points.values().next() else { continue };
+
+            let mut encoded = Vec::new();
+            for (attributes, point) in points {
+                if self.new_totals.contains(&(instrument.clone(), attributes.clone())) {
+                    encoded.push(point.zero().encode(
+                        attributes,
+                        span_until(zero_ms),
+                        self.histograms,
+                    ));
+                }
+                encoded.push(point.encode(attributes, span_until(end_ms), self.histograms));
+            }
+
+            let Instrument { name, unit } = instrument;
+            metrics.push(otlp::metric(
+                (name, unit),
+                first.kind(self.histograms),
+                temporality,
+                encoded,
+            ));
         }
 
         let resource = encode_attributes(&self.resource_attributes(run));
@@ -259,20 +326,46 @@ enum Point {
 }
 
 impl Point {
-    const fn kind(&self) -> Kind {
+    fn zero(&self) -> Self {
+        match self {
+            Self::Count(_) => Self::Count(0),
+            Self::Sum(_) => Self::Sum(0.0),
+            Self::Gauge(_) => Self::Gauge(0.0),
+            Self::Latencies(_) => Self::Latencies(Counts::default()),
+        }
+    }
+
+    fn kind(&self, histograms: Histograms) -> Kind {
         match self {
             Self::Count(_) => Kind::Counter,
             Self::Sum(_) => Kind::Sum,
             Self::Gauge(_) => Kind::Gauge,
+            Self::Latencies(_) if histograms == Histograms::Explicit => Kind::Histogram,
             Self::Latencies(_) => Kind::Exponential,
         }
     }
 
-    fn encode(&self, attributes: &Attributes, span_ns: [u64; 2]) -> Message {
+    fn encode(
+        &self,
+        attributes: &Attributes,
+        span_ns: [u64; 2],
+        histograms: Histograms,
+    ) -> Message {
         let buckets;
+        let explicit;
         let value = match self {
             Self::Count(count) => PointValue::Count(*count),
             Self::Sum(value) | Self::Gauge(value) => PointValue::Double(*value),
+            Self::Latencies(counts) if histograms == Histograms::Explicit => {
+                explicit = counts.explicit_buckets();
+                PointValue::Histogram {
+                    sum: counts.latency_sum_seconds,
+                    min: counts.percentile_ms(0.0).unwrap_or(0.0) / 1e3,
+                    max: counts.longest_ms / 1e3,
+                    buckets: &explicit.counts,
+                    bounds: &explicit.bounds,
+                }
+            }
             Self::Latencies(counts) => {
                 buckets = counts.exponential_buckets();
                 PointValue::Exponential {

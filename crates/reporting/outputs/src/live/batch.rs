@@ -26,6 +26,13 @@ pub(crate) struct Batch {
     pub(crate) already_sent: AlreadySent,
 }
 
+impl Batch {
+    /// End of the second in Unix seconds.
+    pub(crate) const fn end_seconds(&self) -> u64 {
+        self.end_ms / 1_000
+    }
+}
+
 /// Whether the gate that owned the job before a failover has already sent the data of a batch.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AlreadySent {
@@ -38,6 +45,7 @@ pub(crate) enum AlreadySent {
 }
 
 /// Requests of a step in a datacenter.
+#[derive(Clone)]
 pub(crate) struct StepStats {
     pub(crate) step: String,
     pub(crate) datacenter: String,
@@ -47,6 +55,7 @@ pub(crate) struct StepStats {
 }
 
 /// Requests of all steps in a datacenter that have one value of a tag.
+#[derive(Clone)]
 pub(crate) struct TagStats {
     pub(crate) name: String,
     pub(crate) value: String,
@@ -78,6 +87,7 @@ impl TagStats {
 }
 
 /// Load and utilization of the workers in a datacenter.
+#[derive(Clone)]
 pub(crate) struct DatacenterStats {
     pub(crate) datacenter: String,
     pub(crate) vus: u32,

@@ -31,6 +31,14 @@ pub(crate) struct ExponentialBuckets {
     pub(crate) counts: Vec<u64>,
 }
 
+/// A histogram whose bounds never change, for backends that keep a series for each bucket.
+pub(crate) struct ExplicitBuckets {
+    /// The upper bounds in seconds.
+    pub(crate) bounds: Vec<f64>,
+    /// There is one more count, for the latencies beyond the last bound.
+    pub(crate) counts: Vec<u64>,
+}
+
 impl Counts {
     /// Converts the metrics of a step in one window. `outcomes` names its failure counts.
     pub(super) fn from_chart(step: &ChartStep, outcomes: &[String]) -> Self {
@@ -146,6 +154,19 @@ impl Counts {
         };
         let counts = (first..=last).map(|index| buckets.get(&index).copied().unwrap_or(0));
         ExponentialBuckets { first_index: first, counts: counts.collect() }
+    }
+
+    /// Converts the latency histogram to two buckets per octave, from a quarter of a millisecond to two
+    /// minutes.
+    pub(crate) fn explicit_buckets(&self) -> ExplicitBuckets {
+        let bounds: Vec<f64> = (-24..=14).map(|step| (f64::from(step) / 2.0).exp2()).collect();
+
+        let mut counts = vec![0; bounds.len() + 1];
+        for (&bucket, &count) in &self.latency {
+            let middle_ms = (lower_edge_ms(bucket) + lower_edge_ms(bucket + 1)) / 2.0;
+            counts[bounds.partition_point(|bound| bound * 1e3 < middle_ms)] += count;
+        }
+        ExplicitBuckets { bounds, counts }
     }
 }
 

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyperscale_metrics::{Aggregate, Fixed, Histogram, MetricKind, SeriesKey, Values};
+use hyperscale_metrics::{
+    Aggregate, Fixed, Histogram, MetricKind, SeriesKey, SparseHistogram, Values,
+};
 use hyperscale_results::ChartWindow;
 
 /// The names of all [`Statistic`]s. None contains `_`, so a name with one of them at its end is
@@ -22,6 +24,34 @@ pub(crate) struct SeriesStats {
     pub(crate) unit: String,
     pub(crate) tags: Tags,
     pub(crate) statistics: Vec<Statistic>,
+    /// The values that the statistics describe.
+    pub(super) values: Values<SparseHistogram>,
+}
+
+impl SeriesStats {
+    /// The same series with the same increases, but with the statistics of other values.
+    pub(super) fn with_values<'a>(
+        &self,
+        all: impl Iterator<Item = &'a Values<SparseHistogram>>,
+    ) -> Self {
+        let mut merged = Values::new(self.kind);
+        all.for_each(|values| merged.merge(values));
+
+        let mut statistics = compute_statistics(&merged);
+        for statistic in &mut statistics {
+            let own = self.statistics.iter().find(|own| own.name == statistic.name);
+            statistic.increase = own.and_then(|own| own.increase);
+        }
+
+        Self {
+            name: self.name.clone(),
+            kind: self.kind,
+            unit: self.unit.clone(),
+            tags: self.tags.clone(),
+            statistics,
+            values: merged.to_sparse(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -86,6 +116,7 @@ impl SentSeries {
                 unit: key.unit.as_str().to_owned(),
                 tags: key.tags.iter().map(|(name, value)| (name.into(), value.into())).collect(),
                 statistics,
+                values: values.to_sparse(),
             });
         }
         changes

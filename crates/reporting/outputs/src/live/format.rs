@@ -22,6 +22,12 @@ pub(crate) trait Format: Send {
         None
     }
 
+    /// Returns a format that avoids what the backend has refused, if there is one. It replaces this
+    /// format, unless the backend has already accepted a message.
+    fn fallback(&self, _refusal: &Failure) -> Option<Box<dyn Format>> {
+        None
+    }
+
     /// Whether the backend adds up what it gets, so that it must not get a value twice.
     fn accumulates(&self) -> bool {
         false

@@ -49,8 +49,13 @@ enum Extension {
     Unsupported,
 }
 
+/// The backend has refused the format, but may accept this one.
+struct Fallback(Box<dyn Format>);
+
 pub(crate) struct Sender {
     format: Box<dyn Format>,
+    /// Whether the backend has accepted a message in this format.
+    is_format_proven: bool,
     connection: Connection,
     /// These replace `connection` if the format needs parallel requests. Each opens on first use.
     parallel_connections: Vec<Connection>,
@@ -97,6 +102,7 @@ impl Sender {
         let merged_bytes_max = if batches_per_send > 1 { usize::MAX } else { MERGED_BYTES_MAX };
         Self {
             format,
+            is_format_proven: false,
             connection,
             parallel_connections,
             merged_bytes_max,
@@ -118,9 +124,9 @@ impl Sender {
 
         while let Some(batches) = self.next_batches(&mut queue).await {
             let count = batches.len() as u64;
-            let backlog = self.encode_batches(batches);
+            let mut backlog = self.encode_batches(&batches);
             let is_out_of_time = tokio::select! {
-                () = self.deliver(&backlog) => false,
+                () = self.deliver_in_accepted_format(&batches, &mut backlog) => false,
                 () = &mut deadline => true,
             };
 
@@ -143,7 +149,7 @@ impl Sender {
         let mut backlog = Backlog::default();
         backlog.add_batch(&*self.format, messages);
         tokio::select! {
-            () = self.deliver(&backlog) => {}
+            _ = self.deliver(&backlog) => {}
             () = &mut deadline => {}
         }
         self.stats.has_lost_end.store(backlog.incomplete_batches() > 0, Relaxed);
@@ -167,10 +173,10 @@ impl Sender {
         if batches.is_empty() { None } else { Some(batches) }
     }
 
-    fn encode_batches(&mut self, batches: Vec<Arc<Batch>>) -> Backlog {
+    fn encode_batches(&mut self, batches: &[Arc<Batch>]) -> Backlog {
         let mut backlog = Backlog::default();
         for batch in batches {
-            let messages = messages_to_send(&mut *self.format, &batch);
+            let messages = messages_to_send(&mut *self.format, batch);
             backlog.add_batch(&*self.format, messages);
         }
 
@@ -180,11 +186,19 @@ impl Sender {
         backlog
     }
 
+    /// Delivers the `backlog` of some batches, and encodes them anew if the backend needs another format.
+    async fn deliver_in_accepted_format(&mut self, batches: &[Arc<Batch>], backlog: &mut Backlog) {
+        while let Err(Fallback(format)) = self.deliver(backlog).await {
+            self.format = format;
+            *backlog = self.encode_batches(batches);
+        }
+    }
+
     /// Sends the messages, and marks those that the backend accepts. A rejected message does not
     /// block the others.
-    async fn deliver(&mut self, backlog: &Backlog) {
+    async fn deliver(&mut self, backlog: &Backlog) -> Result<(), Fallback> {
         if self.parallel_connections.is_empty() {
-            self.send_in_order(&backlog.ordinary).await;
+            self.send_in_order(&backlog.ordinary).await?;
         } else {
             self.send_in_parallel(&backlog.ordinary).await;
         }
@@ -201,30 +215,46 @@ impl Sender {
             extended = rest;
         }
         match self.extension {
-            Extension::Supported => self.send_in_order(extended).await,
+            Extension::Supported => self.send_in_order(extended).await?,
             Extension::Untried { .. } | Extension::Unsupported => mark_done(extended),
         }
 
         self.stats.is_failing.store(backlog.incomplete_batches() > 0, Relaxed);
+        Ok(())
     }
 
     /// Sends the messages in as few requests as the format and the backend allow.
-    async fn send_in_order(&mut self, mut messages: &[Message]) {
+    async fn send_in_order(&mut self, mut messages: &[Message]) -> Result<(), Fallback> {
         while !messages.is_empty() {
             let (group, rest) = messages.split_at(self.mergeable_count(messages));
 
             match self.send_merged(group).await {
-                Ok(()) => mark_done(group),
+                Ok(()) => {
+                    self.is_format_proven = true;
+                    mark_done(group);
+                }
                 Err(Failure::TooLarge(why)) if group.len() > 1 => {
                     tracing::debug!(output = self.stats.output_name, why, "splitting a request");
                     let bytes: usize = group.iter().map(|message| self.size_of(message)).sum();
                     self.merged_bytes_max = bytes / 2;
                     continue;
                 }
-                Err(failure) => self.stats.record_error(&failure.to_string()),
+                Err(failure) => match self.format.fallback(&failure) {
+                    Some(format) if !self.is_format_proven => {
+                        let why = failure.to_string();
+                        tracing::debug!(
+                            output = self.stats.output_name,
+                            why,
+                            "changing the format"
+                        );
+                        return Err(Fallback(format));
+                    }
+                    Some(_) | None => self.stats.record_error(&failure.to_string()),
+                },
             }
             messages = rest;
         }
+        Ok(())
     }
 
     fn size_of(&self, message: &Message) -> usize {

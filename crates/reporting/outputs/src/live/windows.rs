@@ -21,7 +21,7 @@ use crate::live::custom::SentSeries;
 
 const SECOND_MS: u64 = 1_000;
 /// How long windows are kept, so that late data can update them.
-const RETENTION_MS: u64 = 120 * SECOND_MS;
+pub(crate) const RETENTION_MS: u64 = 120 * SECOND_MS;
 
 /// The most recent seconds of a job.
 pub(crate) struct Windows {

@@ -106,8 +106,9 @@ fn steps_whose_names_become_equal_keep_their_own_series() {
 
     for kind in ["graphite", "statsd", "datadog"] {
         let lines = encode(kind, "localhost", &batch);
-        let series =
-            lines.lines().filter(|line| line.contains(".requests") && !line.contains(".tags."));
+        let series = lines.lines().filter(|line| {
+            line.contains(".requests") && !line.contains(".tags.") && !line.contains("_1m")
+        });
         // Datadog stores tags in lower case, and without braces.
         let stored = |line: &str| line.to_lowercase().replace(['{', '}'], "");
         let series =

@@ -44,8 +44,8 @@ impl Collector {
         }
     }
 
-    /// The data points by instrument and attributes, with those of their fields that must be equal.
-    pub(crate) fn last(&self) -> Option<BTreeMap<String, Vec<Vec<u8>>>> {
+    /// The `ResourceMetrics` of the last request.
+    fn last_message(&self) -> Option<Vec<u8>> {
         let (team, message) = match self {
             Self::Grpc { last, .. } => last.lock().unwrap().clone()?,
             Self::Http(receiver) => {
@@ -55,7 +55,20 @@ impl Collector {
             }
         };
         assert_eq!(team, "a b");
-        let all = one(&message, 1);
+        Some(one(&message, 1))
+    }
+
+    /// The largest value in the points of a histogram.
+    pub(crate) fn maximum_of(&self, name: &str) -> Option<f64> {
+        let metrics = field(&one(&self.last_message()?, 2), 2);
+        let histogram = one(metrics.iter().find(|metric| text(metric, 1) == name)?, 9);
+        let maximum = |point: Vec<u8>| f64::from_le_bytes(one(&point, 12).try_into().unwrap());
+        field(&histogram, 1).into_iter().map(maximum).reduce(f64::max)
+    }
+
+    /// The data points by instrument and attributes, with those of their fields that must be equal.
+    pub(crate) fn last(&self) -> Option<BTreeMap<String, Vec<Vec<u8>>>> {
+        let all = self.last_message()?;
         let mut resource = attributes(&one(&all, 1), 1);
         resource.retain(|name, _| name.starts_with("service."));
         let mut points = BTreeMap::from([(format!("{resource:?}"), Vec::new())]);

@@ -1,24 +1,22 @@
-//! A backend behind a relay for each network output, and the query that counts its requests.
+//! A backend behind a relay for each network output, and the query for what it has stored.
 
 use std::collections::BTreeMap;
 use std::net::TcpStream;
-use std::sync::{Arc, Mutex};
 
-use hyperscale_mock_server::MockServer;
 use hyperscale_testkit::{Process, Receiver, WITHIN, World, free_addresses, http, until};
 use serde_json::Value;
-use tokio::net::UdpSocket;
 use tokio::runtime::Runtime;
 
+use super::Stored;
 use super::relay::Relay;
-use crate::k6_outputs::otlp::Collector;
 use crate::others::{postgresql, printed};
 use crate::receivers::{influxdb, prometheus, query};
 
 /// Some outputs have a second connection for their setup, and a busy machine can leave a connection
 /// idle until it expires. Without reuse, an output would open 10 or more.
 const CONNECTIONS_MAX: usize = 4;
-const SQL_SUM: &str = "SELECT sum(requests) FROM hyperscale_steps";
+pub(super) const SQL_TOTALS: &str =
+    "SELECT sum(requests), sum(failed), max(p99_ms) FROM hyperscale_steps";
 
 /// Runs the mock broker of librdkafka, and copies its messages to a file.
 const KAFKA: &str = r#"
@@ -36,13 +34,15 @@ with open("kafka.jsonl", "wb", buffering=0) as file:
             file.write(message.value() + b"\n")
 "#;
 
-const MONGODB_SUM: &str = r#"
+const MONGODB_TOTALS: &str = r#"
 import sys, pymongo
-print(sum(row["requests"] for row in pymongo.MongoClient(sys.argv[1]).tests.hyperscale_steps.find()))
+rows = list(pymongo.MongoClient(sys.argv[1]).tests.hyperscale_steps.find())
+print(sum(row["requests"] for row in rows), sum(row["failed"] for row in rows),
+      max((row["p99_ms"] or 0 for row in rows), default=0))
 "#;
 
-/// Creates the bucket if it is missing, and prints the number of requests in it.
-const BUCKET_SUM: &str = r#"
+/// Creates the bucket if it is missing, and prints the totals in it.
+const BUCKET_TOTALS: &str = r#"
 import os, sys
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 from pyarrow import fs, parquet
@@ -50,25 +50,28 @@ store = fs.S3FileSystem(access_key="tester", secret_key="secret12", region="us-e
                         endpoint_override=sys.argv[1], scheme="http", allow_bucket_creation=True)
 store.create_dir("runs")
 files = store.get_file_info(fs.FileSelector("runs/tests/steps", allow_not_found=True))
-print(sum(sum(parquet.read_table(file.path, filesystem=store)["requests"].to_pylist()) for file in files))
+rows = [row for file in files for row in parquet.read_table(file.path, filesystem=store).to_pylist()]
+print(sum(row["requests"] for row in rows), sum(row["failed"] for row in rows),
+      max((row["p99_ms"] or 0 for row in rows), default=0))
 "#;
 
-pub(super) struct DistantOutput<'a> {
+pub(super) struct TestedOutput<'a> {
     pub(super) kind: &'static str,
     pub(super) flag: String,
-    pub(super) relay: Relay,
+    /// A file has none.
+    pub(super) relay: Option<Relay>,
     pub(super) connections_max: usize,
     /// Queries the backend directly, without the relay.
-    pub(super) stored_requests: Box<dyn Fn() -> Option<f64> + 'a>,
+    pub(super) query: Box<dyn Fn() -> Option<Stored> + 'a>,
 }
 
 pub(super) struct Backends<'a> {
-    pub(super) outputs: Vec<DistantOutput<'a>>,
+    pub(super) outputs: Vec<TestedOutput<'a>>,
     /// The environment variables that the outputs need.
     pub(super) variables: BTreeMap<String, String>,
-    world: &'a World,
-    runtime: Runtime,
-    servers: Vec<Process>,
+    pub(super) world: &'a World,
+    pub(super) runtime: Runtime,
+    pub(super) servers: Vec<Process>,
 }
 
 impl<'a> Backends<'a> {
@@ -88,9 +91,10 @@ impl<'a> Backends<'a> {
         backends.start_prometheus();
         backends.start_influxdb();
         backends.start_collector();
+        backends.start_prometheus_otlp();
         backends.start_k6_collector("grpc");
-        backends.start_agent("statsd", "hyperscale.shop.local.w_");
-        backends.start_agent("datadog", "hyperscale.requests:");
+        backends.start_statsd();
+        backends.start_datadog();
         backends.start_graphite();
         backends.start_jsonl_receiver();
         backends.start_template_receivers();
@@ -100,53 +104,86 @@ impl<'a> Backends<'a> {
         backends.start_postgresql();
         backends.start_mariadb();
         backends.start_minio();
+        backends.add_files();
         backends
     }
 
-    fn set_variable(&mut self, name: &str, value: &str) {
+    pub(super) fn set_variable(&mut self, name: &str, value: &str) {
         self.variables.insert(name.to_owned(), value.to_owned());
     }
 
     /// Adds an output. The word `RELAY` in its destination stands for the relay's address.
-    fn add_output(
+    pub(super) fn add_output(
         &mut self,
         kind: &'static str,
         destination: &str,
-        relay: Relay,
-        stored_requests: impl Fn() -> Option<f64> + 'a,
+        relay: impl Into<Option<Relay>>,
+        query: impl Fn() -> Option<Stored> + 'a,
     ) {
-        let destination = destination.replace("RELAY", &relay.address().to_string());
+        let relay = relay.into();
+        let address = relay.as_ref().map(|relay| relay.address().to_string());
+        let destination = destination.replace("RELAY", &address.unwrap_or_default());
         let separator = if destination.is_empty() { "" } else { "=" };
-        self.outputs.push(DistantOutput {
+        self.outputs.push(TestedOutput {
             kind,
             flag: format!("--out={kind}{separator}{destination}"),
             relay,
             connections_max: CONNECTIONS_MAX,
-            stored_requests: Box::new(stored_requests),
+            query: Box::new(query),
         });
     }
 
     fn start_prometheus(&mut self) {
-        let address = free_addresses(1).remove(0);
-        self.servers.push(prometheus(self.world, &address, "native-histograms"));
-        let value_of = |expression: &'static str| {
-            let address = address.clone();
-            move || -> Option<f64> {
-                let response = query(&address, "/api/v1/query?query=", expression)?;
-                response["data"]["result"][0]["value"][1].as_str()?.parse().ok()
+        let [plain, native] = ["", "native-histograms"].map(|features| {
+            let address = free_addresses(1).remove(0);
+            self.servers.push(prometheus(self.world, &address, features));
+            address
+        });
+        let stored_in = |address: &str, expressions: [&'static str; 3]| {
+            let address = address.to_owned();
+            move || {
+                let [requests, failed, p99] = expressions.map(|expression| -> Option<f64> {
+                    let response = query(&address, "/api/v1/query?query=", expression)?;
+                    response["data"]["result"][0]["value"][1].as_str()?.parse().ok()
+                });
+                Some(Stored { requests: requests?, failed: failed?, p99_ms: p99? * 1e3 })
             }
         };
 
-        // The comparison has a value only if the counters and the histograms agree.
-        let requests =
-            "sum(hyperscale_requests_total) == sum(histogram_count(hyperscale_latency_seconds))";
-        self.add_output("prometheus", "http://RELAY", relay_to(&address), value_of(requests));
+        let failed = "sum(hyperscale_failed_requests_total)";
+        let of_gauges = [
+            "sum(hyperscale_requests_total)",
+            failed,
+            "max(max_over_time(hyperscale_latency_quantile_seconds{quantile='0.99'}[1h]))",
+        ];
+        self.add_output(
+            "prometheus",
+            "http://RELAY",
+            relay_to(&plain),
+            stored_in(&plain, of_gauges),
+        );
+        let of_histograms = [
+            "sum(histogram_count(hyperscale_latency_seconds))",
+            failed,
+            "max(histogram_quantile(0.99, hyperscale_latency_seconds))",
+        ];
+        self.add_output(
+            "prometheus",
+            "http://RELAY",
+            relay_to(&native),
+            stored_in(&native, of_histograms),
+        );
 
-        let relay = relay_to(&address);
+        let relay = relay_to(&plain);
         let url = format!("http://{}/api/v1/write", relay.address());
         self.set_variable("K6_PROMETHEUS_RW_SERVER_URL", &url);
         self.set_variable("K6_PROMETHEUS_RW_PUSH_INTERVAL", "200ms");
-        self.add_output("k6-prometheus", "", relay, value_of("sum(k6_http_reqs_total)"));
+        let of_k6 = [
+            "sum(k6_http_reqs_total)",
+            "sum(k6_http_reqs_total{expected_response='false'})",
+            "max(k6_http_req_duration_p99)",
+        ];
+        self.add_output("k6-prometheus", "", relay, stored_in(&plain, of_k6));
     }
 
     fn start_influxdb(&mut self) {
@@ -154,120 +191,37 @@ impl<'a> Backends<'a> {
         self.servers.push(server);
         assert_eq!(http(&address, "POST", "/query?q=CREATE%20DATABASE%20load", &[], "").0, 200);
 
-        for (kind, select) in [
-            ("influxdb", "SELECT sum(requests) FROM hyperscale"),
-            ("k6-influxdb", "SELECT sum(value) FROM http_reqs"),
-        ] {
+        let of_steps = "SELECT sum(requests) FROM hyperscale; SELECT sum(failed) FROM hyperscale; \
+                        SELECT max(p99) FROM hyperscale";
+        let of_k6 = "SELECT sum(value) FROM http_reqs; SELECT sum(value) FROM http_req_failed; \
+                     SELECT percentile(value, 99) FROM http_req_duration";
+        for (kind, selects) in [("influxdb", of_steps), ("k6-influxdb", of_k6)] {
             let address = address.clone();
             self.add_output(kind, "http://RELAY/load", relay_to(&address), move || {
-                let response = query(&address, "/query?db=load&q=", select)?;
-                response["results"][0]["series"][0]["values"][0][1].as_f64()
+                let response = query(&address, "/query?db=load&q=", selects)?;
+                let value =
+                    |at: usize| response["results"][at]["series"][0]["values"][0][1].as_f64();
+                Some(Stored { requests: value(0)?, failed: value(1)?, p99_ms: value(2)? })
             });
         }
-    }
-
-    fn start_collector(&mut self) {
-        let receiver = Receiver::start();
-        self.add_output("otlp", "http://RELAY", relay_to(&receiver.address), move || {
-            let mut requests = 0.0;
-            for request in receiver.received() {
-                let body: Value = serde_json::from_slice(&request.body).unwrap();
-                let metrics =
-                    body["resourceMetrics"][0]["scopeMetrics"][0]["metrics"].as_array()?;
-                for metric in
-                    metrics.iter().filter(|metric| metric["name"] == "hyperscale.requests")
-                {
-                    for point in metric["sum"]["dataPoints"].as_array()? {
-                        requests += point["asInt"].as_str()?.parse::<f64>().unwrap();
-                    }
-                }
-            }
-            Some(requests)
-        });
-    }
-
-    pub(super) fn start_k6_collector(&mut self, protocol: &str) {
-        let collector = Collector::start(protocol);
-        let relay = relay_to(collector.address());
-
-        let prefix = format!("K6_OTEL_{}_EXPORTER", protocol.to_uppercase());
-        self.set_variable(&format!("{prefix}_ENDPOINT"), &relay.address().to_string());
-        self.set_variable(&format!("{prefix}_INSECURE"), "true");
-        self.set_variable("K6_OTEL_EXPORTER_TYPE", protocol);
-        self.set_variable("K6_OTEL_EXPORT_INTERVAL", "200ms");
-        self.set_variable("K6_OTEL_HEADERS", "x-team=a%20b");
-
-        self.add_output("k6-opentelemetry", "", relay, move || {
-            let mut requests = 0.0;
-            for (series, fields) in collector.last()? {
-                if series.starts_with("http_reqs ") {
-                    requests += f64::from_le_bytes(fields[0].as_slice().try_into().unwrap());
-                }
-            }
-            Some(requests)
-        });
-    }
-
-    /// Adds up the request counters whose lines begin with `prefix`, as a StatsD agent does.
-    fn start_agent(&mut self, kind: &'static str, prefix: &'static str) {
-        let socket = self.runtime.block_on(UdpSocket::bind("127.0.0.1:0")).unwrap();
-        let relay = Relay::udp(&self.runtime, socket.local_addr().unwrap());
-
-        let text = Arc::new(Mutex::new(String::new()));
-        let received = Arc::clone(&text);
-        self.runtime.spawn(async move {
-            let mut buffer = vec![0; 2_000];
-            while let Ok(length) = socket.recv(&mut buffer).await {
-                received.lock().unwrap().push_str(str::from_utf8(&buffer[..length]).unwrap());
-            }
-        });
-
-        self.add_output(kind, "RELAY", relay, move || {
-            let text = text.lock().unwrap();
-            let lines = text.lines().filter(|line| line.starts_with(prefix));
-            let counts = lines.filter_map(|line| line.split_once(".requests:")?.1.split_once('|'));
-            Some(counts.map(|(count, _)| count.parse::<f64>().unwrap()).sum())
-        });
-    }
-
-    fn start_graphite(&mut self) {
-        let text = Arc::new(Mutex::new(String::new()));
-        let received = Arc::clone(&text);
-        let server = MockServer::raw(move |stream| {
-            let lines = std::io::read_to_string(stream)?;
-            received.lock().unwrap().push_str(&lines);
-            Ok(())
-        });
-
-        let relay = Relay::tcp(server.address());
-        self.add_output("graphite", "RELAY", relay, move || {
-            let _keep_running = &server;
-            let text = text.lock().unwrap();
-
-            // A later value of a second replaces the earlier value.
-            let mut counts = BTreeMap::new();
-            for line in text.lines().filter(|line| line.starts_with("hyperscale.shop.local.w_")) {
-                let Some((step, rest)) = line.split_once(".requests ") else { continue };
-                let (count, second) = rest.split_once(' ')?;
-                counts.insert((step, second), count.parse::<f64>().unwrap());
-            }
-            Some(counts.values().sum())
-        });
     }
 
     fn start_jsonl_receiver(&mut self) {
         let receiver = Receiver::start();
         self.add_output("jsonl", "http://RELAY", relay_to(&receiver.address), move || {
-            requests_in_rows(&bodies(&receiver))
+            totals_of_rows(&bodies(&receiver))
         });
     }
 
     fn start_template_receivers(&mut self) {
-        self.start_template_receiver("webhook", "text/plain", "${totals.requests}");
-        self.start_template_receiver("http", "application/x-ndjson", "${new_requests}");
+        // The summary has microseconds.
+        let of_summary = "${totals.requests} ${totals.failed} ${latency_us.p99}e-3";
+        let of_row = "${new_requests} ${new_failed} ${p99_ms}";
+        self.start_template_receiver("webhook", "text/plain", of_summary);
+        self.start_template_receiver("http", "application/x-ndjson", of_row);
 
         // AWS takes one row in each request, so each of the four steps gets its own connection.
-        self.start_template_receiver("http", "application/x-amz-json-1.0", "${new_requests}");
+        self.start_template_receiver("http", "application/x-amz-json-1.0", of_row);
         self.outputs.last_mut().unwrap().connections_max *= 4;
     }
 
@@ -280,7 +234,7 @@ impl<'a> Backends<'a> {
         self.world.write(&file, template);
 
         self.add_output(kind, &file, relay, move || {
-            Some(bodies(&receiver).lines().map(|count| count.parse::<f64>().unwrap()).sum())
+            Some(Stored::total(bodies(&receiver).lines().map(|row| Stored::parse(row).unwrap())))
         });
     }
 
@@ -293,7 +247,7 @@ impl<'a> Backends<'a> {
 
         self.add_output("redis", "redis://RELAY/0", relay_to(&address), move || {
             let arguments = ["-p", port(&address), "--raw", "XRANGE", "hyperscale", "-", "+"];
-            requests_in_rows(&stdout_of(world, "redis-cli", &arguments)?)
+            totals_of_rows(&stdout_of(world, "redis-cli", &arguments)?)
         });
     }
 
@@ -305,7 +259,7 @@ impl<'a> Backends<'a> {
         self.servers.push(Process::start(world.of("mongod").args(options)));
 
         let relay = relay_to(&address);
-        let sum = move || number_from(world, "python3", &["-c", MONGODB_SUM, &address]);
+        let sum = move || stored_from(world, "python3", &["-c", MONGODB_TOTALS, &address]);
         until("MongoDB responds", WITHIN, &sum);
         self.add_output("mongodb", "mongodb://RELAY/tests", relay, sum);
     }
@@ -317,7 +271,7 @@ impl<'a> Backends<'a> {
 
         let file = self.world.path("kafka.jsonl");
         self.add_output("kafka", "RELAY/rows", relay, move || {
-            requests_in_rows(&std::fs::read_to_string(&file).ok()?)
+            totals_of_rows(&std::fs::read_to_string(&file).ok()?)
         });
     }
 
@@ -327,11 +281,13 @@ impl<'a> Backends<'a> {
         self.servers.push(server);
 
         let url = format!("postgres://me@{address}/postgres");
-        let select = move |text: &str| number_from(world, "psql", &["-XAt", "-c", text, &url]);
-        until("PostgreSQL responds", WITHIN, || select("SELECT 1"));
+        let select = move |text: &str| stored_from(world, "psql", &["-XAt", "-c", text, &url]);
+        until("PostgreSQL responds", WITHIN, || select("SELECT 0, 0, 0"));
 
         let relay = relay_to(&address);
-        self.add_output("postgres", "postgres://me@RELAY/postgres", relay, move || select(SQL_SUM));
+        self.add_output("postgres", "postgres://me@RELAY/postgres", relay, move || {
+            select(SQL_TOTALS)
+        });
     }
 
     fn start_mariadb(&mut self) {
@@ -356,11 +312,11 @@ impl<'a> Backends<'a> {
         let select = move |text: &str| {
             let arguments =
                 ["--no-defaults", "-N", "-h127.0.0.1", "-P", port(&address), "-e", text];
-            number_from(world, "mariadb", &arguments)
+            stored_from(world, "mariadb", &arguments)
         };
-        until("there is a database", WITHIN, || select("CREATE DATABASE tests; SELECT 1"));
+        until("there is a database", WITHIN, || select("CREATE DATABASE tests; SELECT 0, 0, 0"));
         self.add_output("mysql", "mysql://me@RELAY/tests", relay, move || {
-            select(&format!("USE tests; {SQL_SUM}"))
+            select(&format!("USE tests; {SQL_TOTALS}"))
         });
     }
 
@@ -379,13 +335,13 @@ impl<'a> Backends<'a> {
         self.set_variable("AWS_SECRET_ACCESS_KEY", "secret12");
         self.set_variable("AWS_REGION", "us-east-1");
 
-        let sum = move || number_from(world, "python3", &["-c", BUCKET_SUM, &address]);
+        let sum = move || stored_from(world, "python3", &["-c", BUCKET_TOTALS, &address]);
         until("there is a bucket", WITHIN, &sum);
         self.add_output("parquet", "s3://runs/tests", relay, sum);
     }
 }
 
-fn port(address: &str) -> &str {
+pub(super) fn port(address: &str) -> &str {
     address.rsplit_once(':').unwrap().1
 }
 
@@ -395,8 +351,8 @@ fn stdout_of(world: &World, program: &str, arguments: &[&str]) -> Option<String>
     printed(command)
 }
 
-fn number_from(world: &World, program: &str, arguments: &[&str]) -> Option<f64> {
-    stdout_of(world, program, arguments)?.parse().ok()
+pub(super) fn stored_from(world: &World, program: &str, arguments: &[&str]) -> Option<Stored> {
+    Stored::parse(&stdout_of(world, program, arguments)?)
 }
 
 fn bodies(receiver: &Receiver) -> String {
@@ -406,17 +362,19 @@ fn bodies(receiver: &Receiver) -> String {
 
 /// Adds up the JSON lines of a text, in which a corrected row replaces the earlier row. Returns
 /// `None` while a line is incomplete.
-fn requests_in_rows(text: &str) -> Option<f64> {
+fn totals_of_rows(text: &str) -> Option<Stored> {
     let mut counts = BTreeMap::new();
     for line in text.lines().filter(|line| line.starts_with('{')) {
         let row: Value = serde_json::from_str(line).ok()?;
         if let Some(requests) = row["requests"].as_f64() {
-            counts.insert(format!("{} {}", row["at"], row["step"]), requests);
+            let failed = row["failed"].as_f64()?;
+            let stored = Stored { requests, failed, p99_ms: row["p99_ms"].as_f64().unwrap_or(0.0) };
+            counts.insert(format!("{} {}", row["at"], row["step"]), stored);
         }
     }
-    Some(counts.values().sum())
+    Some(Stored::total(counts.into_values()))
 }
 
-fn relay_to(server: &str) -> Relay {
+pub(super) fn relay_to(server: &str) -> Relay {
     Relay::tcp(server.parse().unwrap())
 }
