@@ -82,19 +82,25 @@ def responses(reply):
 
     text = {"type": "output_text", "text": "", "annotations": []}
     call = {"type": "function_call", "call_id": "t", "name": "weather", "arguments": ""}
-    output = [{"type": "message", "role": "assistant", "content": [{**text, "text": "".join(WORDS)}]}]
+    output = [
+        {"type": "reasoning", "summary": []},
+        {"type": "message", "role": "assistant", "content": [{**text, "text": "".join(WORDS)}]},
+    ]
 
     yield {"type": "response.created", "response": {"object": "response", "status": "in_progress", "output": []}}
-    yield event("output_item.added", 0, item={"type": "reasoning", "summary": []})
+    yield event("output_item.added", 0, item=output[0])
     kind = "reasoning_text.delta" if reply.reasoning == "visible" else "reasoning_summary_text.delta"
     yield from (event(kind, 0, delta=piece) for piece in paced(reply.thoughts))
+    yield event("output_item.done", 0, item=output[0])
     yield event("output_item.added", 1, item={"type": "message", "role": "assistant", "content": []})
     yield event("content_part.added", 1, part=text)
     yield from (event("output_text.delta", 1, delta=piece, logprobs=[]) for piece in paced(WORDS))
+    yield event("output_item.done", 1, item=output[1])
     if reply.arguments:
         yield event("output_item.added", 2, item=call)
         yield from (event("function_call_arguments.delta", 2, delta=piece) for piece in paced(reply.arguments))
         output.append({**call, "arguments": "".join(reply.arguments)})
+        yield event("output_item.done", 2, item=output[2])
 
     usage = {"input_tokens": INPUT_TOKENS, "output_tokens": reply.output_tokens}
     usage["output_tokens_details"] = {"reasoning_tokens": reply.reasoning_tokens}
