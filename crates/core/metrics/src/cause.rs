@@ -45,6 +45,7 @@ pub enum LoadCause {
     BestEffort,
     ScaledDown,
     Cancelled,
+    NoSharedRevision,
     /// Also any cause that only a later release knows.
     #[serde(other)]
     Unexplained,
@@ -76,7 +77,7 @@ pub struct CauseDescription {
 
 impl LoadCause {
     /// All causes, in the order in which they are documented.
-    pub const ALL: [Self; 38] = [
+    pub const ALL: [Self; 39] = [
         Self::NoFreeVu,
         Self::MaxDuration,
         Self::VuFailed,
@@ -98,6 +99,7 @@ impl LoadCause {
         Self::NoPorts,
         Self::NoRoute,
         Self::TargetDenied,
+        Self::NoSharedRevision,
         Self::WorkerLost,
         Self::WorkerRestarted,
         Self::WorkerDrained,
@@ -192,6 +194,11 @@ impl LoadCause {
                 "a worker does not allow the target",
                 "see its `--deny-target` and `--allow-target`",
             ),
+            Self::NoSharedRevision => (
+                Test,
+                "Hyperscale and the target share no revision of the protocol",
+                "enable a revision on the target that Hyperscale speaks",
+            ),
 
             Self::WorkerLost => (Cluster, "a worker was lost", "check its machine and the network"),
             Self::WorkerRestarted => (Cluster, "a worker restarted", "see the worker's log"),
@@ -259,6 +266,7 @@ impl LoadCause {
                 | Self::NoPorts
                 | Self::NoRoute
                 | Self::TargetDenied
+                | Self::NoSharedRevision
         )
     }
 

@@ -18,6 +18,8 @@ pub enum Unsent {
     NoPorts,
     /// The routing table of this machine has no route to the target.
     NoRoute,
+    /// The target speaks only revisions of its protocol that the generator does not.
+    NoSharedRevision,
 }
 
 impl Unsent {

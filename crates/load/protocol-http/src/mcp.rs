@@ -3,8 +3,10 @@
 mod call;
 mod cancel;
 mod client;
+mod message;
 mod reply;
 mod resume;
+mod revision;
 
 use std::cell::OnceCell;
 use std::rc::Rc;
@@ -12,7 +14,7 @@ use std::time::Duration;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, clock};
-use hyperscale_protocol::spec::Kind::{self, Bool, Json, Map, Template, Text};
+use hyperscale_protocol::spec::Kind::{self, Bool, Choice, Json, Map, Template, Text};
 use hyperscale_protocol::spec::{AuthSpec, Section, Spec, key, sub};
 use hyperscale_protocol::{
     Answer, Files, KEPT_BYTES_MAX, Keep, Keys, PrepareError, Protocol, Shared, VuContext,
@@ -25,6 +27,7 @@ use crate::mcp::call::{Call, Endpoint};
 use crate::mcp::cancel::{Canceller, SEND_TIME_MAX};
 use crate::mcp::client::{Client, ExchangeError, ServerSession};
 use crate::mcp::reply::Reply;
+use crate::mcp::revision::{Revision, STATELESS, WITH_SESSIONS};
 
 /// Maximum number of sessions per VU.
 const SESSIONS_MAX: usize = 100;
@@ -40,11 +43,15 @@ static SECTION: Section = Section {
     anchor: "mcp",
     doc: "The `mcp` step calls a Model Context Protocol server. For an introduction, see \
           [MCP](../../protocols/mcp.md).\n\n\
-          A VU's first step initializes a session, which counts as connection time. The session \
-          lasts until a step has `close`, or until the VU ends. Each identity has [its own \
-          session](../connections.md#sessions).\n\n\
+          A VU's first step asks the server for its revisions with `server/discover`. If the server \
+          lacks revision 2026-07-28, the step initializes a session. Both count as connection time. \
+          The session lasts until a step has `close`, or until the VU ends. Each identity has [its \
+          own session](../connections.md#sessions). A method that revision 2026-07-28 has removed, \
+          such as `ping`, always uses a session.\n\n\
+          If a tool demands an argument in an `Mcp-Param` header, each VU learns that from the first \
+          refusal. It then reads the list of tools and repeats the call, which counts as a retry.\n\n\
           Hyperscale reads each response to its end. If the server leaves the stream open after \
-          its reply, the step times out. If a stream with event IDs ends before the reply, \
+          its reply, the step times out. In a session, if a stream with event IDs ends before the reply, \
           Hyperscale resumes the stream with `Last-Event-ID`, which counts as a retry. An event in \
           a resumed stream can have up to 4 MiB.",
     required: &["url"],
@@ -72,6 +79,12 @@ static SECTION: Section = Section {
             "Accept errors, so that your checks can examine the `result` or the `error`",
         ),
         key("close", Bool, "false", "End the session after this step"),
+        key(
+            "revision",
+            Choice(&[STATELESS, WITH_SESSIONS]),
+            "the newest that the server has",
+            "Use this revision of the protocol. With `2025-11-25`, the server may choose an earlier one",
+        ),
     ],
 };
 
@@ -154,13 +167,18 @@ pub(crate) struct Session {
 impl Session {
     /// Finds the session for a step. A step without credentials continues the latest session with
     /// its server, unless there is an anonymous one.
-    fn find_session(&self, Endpoint { url, identity, .. }: &Endpoint) -> Option<usize> {
-        let is_own = |server: &ServerSession| server.has_url(url) && server.identity == *identity;
-        match self.servers.iter().position(is_own) {
-            None if identity.is_anonymous() => {
-                self.servers.iter().rposition(|server| server.has_url(url))
-            }
-            own => own,
+    fn find_session(&self, call: &Call) -> Option<usize> {
+        let Endpoint { url, identity, .. } = &*call.endpoint;
+        let find_with = |revision: Revision| {
+            let fits = |server: &ServerSession| server.has_url(url) && server.revision == revision;
+            let own =
+                self.servers.iter().position(|server| fits(server) && server.identity == *identity);
+            own.or_else(|| self.servers.iter().rposition(fits).filter(|_| identity.is_anonymous()))
+        };
+
+        match call.revision {
+            Some(revision) => find_with(revision),
+            None => find_with(Revision::Stateless).or_else(|| find_with(Revision::WithSessions)),
         }
     }
 
@@ -175,7 +193,7 @@ impl Session {
             return closing;
         }
 
-        if call.method_and_params.is_none() || self.find_session(&call.endpoint).is_some() {
+        if call.message.is_none() || self.find_session(call).is_some() {
             None
         } else if self.servers.iter().filter(|server| has_url(server)).count() >= IDENTITIES_MAX {
             self.servers.iter().position(has_url)
@@ -217,12 +235,12 @@ impl Session {
         answer: &mut Answer<'_>,
     ) -> Result<Option<Reply>, ExchangeError> {
         let http = HttpClient::of(vu)?;
-        let found = self.find_session(&call.endpoint);
+        let found = self.find_session(call);
         let Self { closing_http, client, canceller, servers } = self;
         let closing_http = closing_http.get_or_init(|| Rc::new(http.without_connections()));
         let canceller = canceller.get_or_insert_with(|| Canceller::start(Rc::clone(closing_http)));
 
-        // A step without `method_and_params` only closes, so it never opens a session.
+        // A step without `message` only closes, so it never opens a session.
         let server = match found {
             Some(index) => {
                 let mut server = servers.remove(index);
@@ -230,11 +248,10 @@ impl Session {
                 server.update(&call.endpoint, vu.token);
                 server
             }
-            None if call.method_and_params.is_none() => return Ok(None),
+            None if call.message.is_none() => return Ok(None),
             None => {
                 let mut server = ServerSession::new(&call.endpoint, vu.token);
-                // The handshake takes two requests, which count as connection time.
-                Box::pin(client.initialize(http, &mut server, answer)).await?;
+                Box::pin(client.connect(http, &mut server, call.revision, answer)).await?;
                 server
             }
         };
@@ -242,10 +259,14 @@ impl Session {
         servers.push(server);
 
         servers[index].is_closing = call.closes;
-        let reply = match &call.method_and_params {
-            Some(request) => {
+        let reply = match &call.message {
+            // Without a session, closing the response cancels the call.
+            Some(message) if servers[index].revision == Revision::Stateless => {
+                client.call_stateless(http, &mut servers[index], message, answer).await.map(Some)
+            }
+            Some(message) => {
                 let guard = canceller.guard(&servers[index], client.next_id());
-                let reply = client.call_method(http, &servers[index], request, answer).await;
+                let reply = client.call_method(http, &servers[index], message, answer).await;
                 guard.disarm();
                 reply.map(Some)
             }
@@ -255,12 +276,12 @@ impl Session {
         match reply {
             // The server no longer knows the session ID. The protocol prescribes status 404 for
             // this, but many servers send 400. A stateless server assigns no ID that it could lose.
-            Err(ExchangeError::Status { status: status @ (400 | 404), message })
+            Err(ExchangeError::Status { status: status @ (400 | 404), message, reply })
                 if servers[index].has_id() =>
             {
                 servers.remove(index);
                 let message = format!("{message}; the next step opens a new session");
-                Err(ExchangeError::Status { status, message })
+                Err(ExchangeError::Status { status, message, reply })
             }
             Ok(reply) if call.closes => {
                 match client.terminate(http, &servers.remove(index), answer).await {
@@ -282,7 +303,7 @@ fn step_outcome(
 ) -> Result<Outcome, Failure> {
     match reply {
         Ok(None) => Ok(Outcome::Ok),
-        Ok(Some(Reply { json, failure })) => {
+        Ok(Some(Reply { json, failure, .. })) => {
             // The JSON-RPC `result` or `error` replaces the HTTP response, without headers.
             // `failure` is set for an `error`, and for a tool result with `isError`.
             answer.keep_message("", json.as_bytes());
@@ -296,7 +317,7 @@ fn step_outcome(
 
         Err(ExchangeError::Failure(failure)) => Err(failure),
         // As in plain HTTP, an error status is still a response, so it is an outcome.
-        Err(ExchangeError::Status { status, message }) => {
+        Err(ExchangeError::Status { status, message, .. }) => {
             answer.reason = message;
             Ok(match outcome_of(status) {
                 // Plain HTTP accepts a 3xx status, but here it means that there is no reply.

@@ -37,9 +37,10 @@ fn counts(table: &ErrorTable) -> Vec<(&str, u64)> {
 /// An MCP server that gives this result for the first call, and cannot close its session.
 fn mcp_server(result: &'static str) -> MockServer {
     MockServer::http(move |request| match request.index {
-        0 => Response::ok().header("mcp-session-id", "one").body(r#"{"id":1,"result":{}}"#),
-        1 => Response::ok().body("{}"),
-        2 => Response::ok().body(format!(r#"{{"id":2,"result":{result}}}"#)),
+        0 => Response::status("400 No Session").body("{}"),
+        1 => Response::ok().header("mcp-session-id", "one").body(r#"{"id":2,"result":{}}"#),
+        2 => Response::ok().body("{}"),
+        3 => Response::ok().body(format!(r#"{{"id":3,"result":{result}}}"#)),
         _ => Response::status("500 No").body("{}"),
     })
 }

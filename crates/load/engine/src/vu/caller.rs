@@ -137,6 +137,7 @@ pub(crate) const fn unsent_cause(failure: &Failure) -> Option<LoadCause> {
         Unsent::NoDescriptors => LoadCause::NoDescriptors,
         Unsent::NoPorts => LoadCause::NoPorts,
         Unsent::NoRoute => LoadCause::NoRoute,
+        Unsent::NoSharedRevision => LoadCause::NoSharedRevision,
     })
 }
 

@@ -9,6 +9,8 @@ use url::Url;
 use crate::credentials::Credentials;
 use crate::http::request::{Address, PlainRequest, PreparedRequest};
 use crate::identity::Identity;
+use crate::mcp::message::{Message, TOOL_CALL};
+use crate::mcp::revision::Revision;
 use crate::request_error::RequestError;
 
 /// Servers often redirect between `/mcp` and `/mcp/`.
@@ -20,8 +22,10 @@ const DEFAULT_HEADERS: [(&str, &str); 2] =
 /// A validated step.
 pub(crate) struct Call {
     pub(super) endpoint: Rc<Endpoint>,
-    /// These two members of the JSON-RPC request, without braces. `None` if the step only closes.
-    pub(super) method_and_params: Option<String>,
+    /// `None` if the step only closes.
+    pub(super) message: Option<Message>,
+    /// The revision that the step needs. Without one, it uses the newest that the server has.
+    pub(super) revision: Option<Revision>,
     pub(super) allows_errors: bool,
     /// Whether the session ends after the step.
     pub(super) closes: bool,
@@ -34,35 +38,37 @@ struct InvalidMcpAction;
 impl Call {
     pub(super) fn read(keys: &Keys<'_>) -> Result<Self, PrepareError> {
         let endpoint = Rc::new(Endpoint::read(keys)?);
-        let method_and_params = read_method_and_params(keys)?;
+        let message = read_message(keys)?;
+        let revision = keys.text("revision").and_then(|name| Revision::named(&name));
+        let revision = revision.or_else(|| Revision::required_by(&message.as_ref()?.method));
 
         // Building a request reveals an invalid URL or header before the step runs.
         endpoint.request("POST", String::new(), &[], None)?;
 
         Ok(Self {
             endpoint,
-            method_and_params,
+            message,
+            revision,
             allows_errors: keys.flag_or_false("allow_errors"),
             closes: keys.flag_or_false("close"),
         })
     }
 }
 
-fn read_method_and_params(keys: &Keys<'_>) -> Result<Option<String>, PrepareError> {
-    // The names need JSON quoting, whereas `arguments` and `params` are already JSON.
+fn read_message(keys: &Keys<'_>) -> Result<Option<Message>, PrepareError> {
+    // The name needs JSON quoting, whereas `arguments` and `params` are already JSON.
     let tool = keys.text("tool").map(Value::from);
-    let method = keys.text("method").map(Value::from);
 
-    match (tool, keys.text("arguments"), method, keys.text("params")) {
+    match (tool, keys.text("arguments"), keys.text("method"), keys.text("params")) {
         (Some(tool), arguments, None, None) => {
             let arguments = arguments.as_deref().unwrap_or("{}");
-            Ok(Some(format!(
-                r#""method":"tools/call","params":{{"name":{tool},"arguments":{arguments}}}"#
+            Ok(Some(Message::new(
+                TOOL_CALL,
+                format!(r#"{{"name":{tool},"arguments":{arguments}}}"#),
             )))
         }
         (None, None, Some(method), params) => {
-            let params = params.as_deref().unwrap_or("{}");
-            Ok(Some(format!(r#""method":{method},"params":{params}"#)))
+            Ok(Some(Message::new(&method, params.unwrap_or_else(|| "{}".to_owned()))))
         }
         (None, None, None, None) if keys.flag_or_false("close") => Ok(None),
         _ => Err(PrepareError::protocol(InvalidMcpAction)),
@@ -90,8 +96,8 @@ impl Endpoint {
         Ok(Self { url, identity: Identity::of(keys), headers, credentials })
     }
 
-    /// Builds an HTTP request with the step's headers and credentials. `session_headers` has the
-    /// protocol version and the session ID from the handshake. `oauth_token` is the VU's
+    /// Builds an HTTP request with the step's headers and credentials. `session_headers` are those
+    /// that the protocol prescribes, such as its revision. `oauth_token` is the VU's
     /// `authorization` value, which is sent only if the step uses OAuth.
     pub(super) fn request(
         &self,

@@ -1,4 +1,4 @@
-//! Tells the server about calls that the VU has abandoned. In MCP, a disconnect does not stop a tool.
+//! Tells the server about calls that the VU has abandoned. In a session, a disconnect does not stop a tool.
 //!
 //! A timeout drops the future of its call, which cannot send anything after that. A separate task
 //! therefore sends the notification, even while the VU pauses.

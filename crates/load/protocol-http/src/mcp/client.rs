@@ -1,4 +1,4 @@
-//! The requests of an MCP session: initialization, method calls, cancellation, and termination.
+//! The requests of an MCP session: the choice of a revision, method calls, cancellation, and termination.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -16,15 +16,19 @@ use crate::http::request::PreparedRequest;
 use crate::http::session::{HttpClient, Session};
 use crate::identity::Identity;
 use crate::mcp::call::Endpoint;
+use crate::mcp::message::{Headers, Message, MirroredArguments, TOOL_CALL, VERSION_HEADER};
 use crate::mcp::reply::Reply;
 use crate::mcp::resume::{ReplyListener, StreamPosition};
+use crate::mcp::revision::{OfferedRevisions, Revision, WITH_SESSIONS, no_shared_revision};
 
-/// The revision that the client asks for. The server may answer with an earlier one.
-const VERSION: &str = "2025-11-25";
 const SESSION_ID: &str = "mcp-session-id";
 const INITIALIZED: &str = r#"{"jsonrpc":"2.0","method":"notifications/initialized"}"#;
 /// As in the official client, a stream is given up after this many failed attempts to resume it.
 const FAILED_RESUMPTIONS_MAX: u32 = 2;
+/// The error code for a request that lacks a header.
+const HEADER_MISMATCH: i64 = -32020;
+/// A list of tools is read up to this number of pages.
+const TOOL_PAGES_MAX: usize = 100;
 
 /// Sends the MCP requests of one VU.
 #[derive(Default)]
@@ -35,22 +39,88 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// Performs the MCP handshake, which counts as connection time.
-    pub(super) async fn initialize(
+    /// Agrees with a server on a revision, and opens a session if that has them. All of this counts as
+    /// connection time. `required` is the only revision that will do, if there is one.
+    pub(super) async fn connect(
+        &mut self,
+        http: &HttpClient,
+        server: &mut ServerSession,
+        required: Option<Revision>,
+        answer: &mut Answer<'_>,
+    ) -> Result<(), ExchangeError> {
+        let start = clock::now();
+
+        server.revision = match required {
+            Some(Revision::WithSessions) => Revision::WithSessions,
+            Some(Revision::Stateless) | None => {
+                self.discover(http, server, required, answer).await?
+            }
+        };
+        if server.revision == Revision::WithSessions {
+            self.initialize(http, server, answer).await?;
+        }
+
+        answer.trace.logged_in(start);
+        Ok(())
+    }
+
+    /// Asks for the server's revisions. Servers of earlier revisions refuse that in many ways.
+    async fn discover(
+        &mut self,
+        http: &HttpClient,
+        server: &ServerSession,
+        required: Option<Revision>,
+        answer: &mut Answer<'_>,
+    ) -> Result<Revision, ExchangeError> {
+        let message = Message::new("server/discover", "{}".to_owned());
+        let reply = match self.post_request(http, server, &message, answer).await {
+            Ok(()) => self.read_reply(http, server, Ok(()), answer).await.ok(),
+            // A missing login and an overload say nothing about the revision.
+            Err(error @ ExchangeError::Status { status: 401 | 408 | 429 | 502..=504, .. }) => {
+                return Err(error);
+            }
+            Err(error @ ExchangeError::Status { status: 403 | 500.., .. })
+                if required.is_some() =>
+            {
+                return Err(error);
+            }
+            Err(ExchangeError::Status { reply, .. }) => reply.map(|reply| *reply),
+            Err(error @ ExchangeError::Failure(_)) => return Err(error),
+        };
+
+        match reply.as_ref().and_then(OfferedRevisions::of) {
+            Some(offered) => Ok(offered.choose(required)?),
+            None if required.is_none() => Ok(Revision::WithSessions),
+            None => {
+                Err(no_shared_revision("the server does not know `server/discover`", required)
+                    .into())
+            }
+        }
+    }
+
+    async fn initialize(
         &mut self,
         http: &HttpClient,
         server: &mut ServerSession,
         answer: &mut Answer<'_>,
     ) -> Result<(), ExchangeError> {
-        let start = clock::now();
-
-        let sent = self.post_request(http, server, &initialize_request(), answer).await;
+        let sent = self.post_request(http, server, &Message::initialize(), answer).await;
         // Resuming this response already needs the ID.
         if let Some(id) = answer.kept.header(SESSION_ID) {
             server.headers.push((SESSION_ID.to_owned(), id));
         }
 
-        let reply = self.read_reply(http, server, sent, answer).await?;
+        let reply = self.read_reply(http, server, sent, answer).await;
+        let refusal = match &reply {
+            Ok(reply) => reply.error_code.and(Some(reply)),
+            Err(ExchangeError::Status { reply, .. }) => reply.as_deref(),
+            Err(ExchangeError::Failure(_)) => None,
+        };
+        if let Some(offered) = refusal.and_then(OfferedRevisions::of) {
+            return Err(offered.mismatch(Some(Revision::WithSessions)).into());
+        }
+
+        let reply = reply?;
         if let Some(reason) = reply.failure {
             return Err(protocol_violation(format_args!(
                 "the server refused the session: {reason}"
@@ -59,9 +129,7 @@ impl Client {
         }
         server.set_negotiated_version(&reply.json);
 
-        self.send(http, server, "POST", INITIALIZED.to_owned(), answer).await?;
-        answer.trace.logged_in(start);
-        Ok(())
+        self.send(http, server, "POST", INITIALIZED.to_owned(), answer).await
     }
 
     /// The JSON-RPC ID that the next request will have.
@@ -74,23 +142,75 @@ impl Client {
         &mut self,
         http: &HttpClient,
         server: &ServerSession,
-        method_and_params: &str,
+        message: &Message,
         answer: &mut Answer<'_>,
     ) -> Result<Reply, ExchangeError> {
-        let sent = self.post_request(http, server, method_and_params, answer).await;
-        self.read_reply(http, server, sent, answer).await
+        let sent = self.post_request(http, server, message, answer).await;
+        match self.read_reply(http, server, sent, answer).await {
+            // In sessions, the same errors come with status 200.
+            Err(ExchangeError::Status { status: 400 | 404, reply: Some(reply), .. })
+                if server.revision == Revision::Stateless =>
+            {
+                Ok(*reply)
+            }
+            reply => reply,
+        }
+    }
+
+    /// Like [`Self::call_method`], without a session. A tool can demand some of its arguments in headers.
+    /// The client learns of that from a refusal, reads the tool's schema, and sends the call again.
+    pub(super) async fn call_stateless(
+        &mut self,
+        http: &HttpClient,
+        server: &mut ServerSession,
+        message: &Message,
+        answer: &mut Answer<'_>,
+    ) -> Result<Reply, ExchangeError> {
+        let reply = self.call_method(http, server, message, answer).await?;
+        if reply.error_code != Some(HEADER_MISMATCH) || message.method != TOOL_CALL {
+            return Ok(reply);
+        }
+
+        let mirrored = Box::pin(self.list_mirrored_arguments(http, server, answer)).await?;
+        if mirrored == *server.mirrored {
+            return Ok(reply);
+        }
+        server.mirrored = Rc::new(mirrored);
+        answer.trace.count_resend();
+        Box::pin(self.call_method(http, server, message, answer)).await
+    }
+
+    async fn list_mirrored_arguments(
+        &mut self,
+        http: &HttpClient,
+        server: &ServerSession,
+        answer: &mut Answer<'_>,
+    ) -> Result<MirroredArguments, ExchangeError> {
+        let mut mirrored = MirroredArguments::default();
+        let mut params = json!({});
+        for _ in 0..TOOL_PAGES_MAX {
+            let message = Message::new("tools/list", params.to_string());
+            let reply = self.call_method(http, server, &message, answer).await?;
+            let page: Value = serde_json::from_str(&reply.json).unwrap_or_default();
+            mirrored.add_tools(&page);
+
+            let Some(cursor) = page["nextCursor"].as_str() else { break };
+            params = json!({ "cursor": cursor });
+        }
+        Ok(mirrored)
     }
 
     async fn post_request(
         &mut self,
         http: &HttpClient,
         server: &ServerSession,
-        method_and_params: &str,
+        message: &Message,
         answer: &mut Answer<'_>,
     ) -> Result<(), ExchangeError> {
         self.last_id = self.next_id();
-        let message = format!(r#"{{"jsonrpc":"2.0","id":{},{method_and_params}}}"#, self.last_id);
-        self.send(http, server, "POST", message, answer).await
+        let request = server.request_for(message, self.last_id)?;
+        answer.trace.restart();
+        self.exchange(http, server, &request, answer).await
     }
 
     /// Finds the reply to the latest request, whose response is in `answer` and has ended as `sent`
@@ -131,7 +251,9 @@ impl Client {
             } else {
                 failed_resumptions += 1;
             }
-            if position.last_event_id.is_empty() || failed_resumptions == FAILED_RESUMPTIONS_MAX {
+            let can_resume =
+                server.revision == Revision::WithSessions && !position.last_event_id.is_empty();
+            if !can_resume || failed_resumptions == FAILED_RESUMPTIONS_MAX {
                 let reason = "the response ended without a JSON-RPC result";
                 return Err(disconnect.unwrap_or_else(|| protocol_violation(reason)).into());
             }
@@ -248,14 +370,8 @@ impl Client {
     }
 }
 
-fn initialize_request() -> String {
-    let client = json!({ "name": "hyperscale", "version": env!("CARGO_PKG_VERSION") });
-    let params = json!({ "protocolVersion": VERSION, "capabilities": {}, "clientInfo": client });
-    format!(r#""method":"initialize","params":{params}"#)
-}
-
 /// A VU's session with one server. It remembers the endpoint and the token of its latest step, so
-/// that it can be terminated when the VU stops.
+/// that it can be terminated when the VU stops. In the stateless revision, only the client knows of it.
 #[derive(Clone)]
 pub(super) struct ServerSession {
     /// The credentials that opened the session.
@@ -263,8 +379,10 @@ pub(super) struct ServerSession {
     cookies: Jar,
     endpoint: Rc<Endpoint>,
     oauth_token: Option<String>,
-    /// The headers with the protocol version and the session ID.
-    headers: Vec<(String, String)>,
+    pub(super) revision: Revision,
+    /// The headers with the protocol version and the session ID from the handshake.
+    headers: Headers,
+    mirrored: Rc<MirroredArguments>,
     /// Whether a step with `close` has begun. Only that step's retries may still use the session.
     pub(super) is_closing: bool,
 }
@@ -276,7 +394,9 @@ impl ServerSession {
             cookies: Jar::default(),
             endpoint: Rc::clone(endpoint),
             oauth_token: oauth_token.map(str::to_owned),
+            revision: Revision::Stateless,
             headers: Vec::new(),
+            mirrored: Rc::default(),
             is_closing: false,
         }
     }
@@ -299,8 +419,20 @@ impl ServerSession {
     /// Records the version in the `initialize` result, which every later request must repeat.
     fn set_negotiated_version(&mut self, result: &str) {
         let result: Value = serde_json::from_str(result).unwrap_or_default();
-        let version = result["protocolVersion"].as_str().unwrap_or(VERSION);
-        self.headers.push(("mcp-protocol-version".to_owned(), version.to_owned()));
+        let version = result["protocolVersion"].as_str().unwrap_or(WITH_SESSIONS);
+        self.headers.push((VERSION_HEADER.to_owned(), version.to_owned()));
+    }
+
+    fn request_for(&self, message: &Message, id: u64) -> Result<PreparedRequest, Failure> {
+        if self.revision == Revision::WithSessions {
+            return self.request("POST", message.body_in_session(id));
+        }
+
+        let headers = message.stateless_headers(&self.mirrored);
+        let token = self.oauth_token.as_deref();
+        self.endpoint
+            .request("POST", message.stateless_body(id), &headers, token)
+            .map_err(protocol_violation)
     }
 
     fn request(&self, method: &str, body: String) -> Result<PreparedRequest, Failure> {
@@ -311,8 +443,8 @@ impl ServerSession {
 
 /// The reason why a request got no JSON-RPC reply.
 pub(super) enum ExchangeError {
-    /// The server responded with an HTTP status other than 2xx.
-    Status { status: u16, message: String },
+    /// The server responded with an HTTP status other than 2xx, and perhaps with a JSON-RPC error.
+    Status { status: u16, message: String, reply: Option<Box<Reply>> },
     /// There was no response, or it violated the protocol.
     Failure(Failure),
 }
@@ -321,11 +453,11 @@ impl ExchangeError {
     /// Describes an error status, including the JSON-RPC error if the body has one.
     fn from_response(status: u16, body: &[u8], request_id: u64) -> Self {
         let reply = Reply::find(&String::from_utf8_lossy(body), request_id);
-        let message = match reply.and_then(|reply| reply.failure) {
+        let message = match reply.as_ref().and_then(|reply| reply.failure.as_ref()) {
             Some(reason) => format!("status {status}, {reason}"),
             None => format!("status {status}"),
         };
-        Self::Status { status, message }
+        Self::Status { status, message, reply: reply.map(Box::new) }
     }
 
     /// Explains that closing the session failed, and how the call before it went.

@@ -22,6 +22,8 @@ struct Message<'a> {
 struct ToolResult<'a> {
     #[serde(default, rename = "isError")]
     is_error: bool,
+    #[serde(default, rename = "resultType")]
+    result_type: Value,
     #[serde(borrow)]
     content: Option<&'a RawValue>,
 }
@@ -33,6 +35,7 @@ pub(super) struct Reply {
     pub(super) json: String,
     /// The message of an error, or of a tool that has failed.
     pub(super) failure: Option<String>,
+    pub(super) error_code: Option<i64>,
 }
 
 impl Reply {
@@ -62,7 +65,7 @@ impl Reply {
     }
 
     fn from_result(result: &str) -> Self {
-        Self { json: result.to_owned(), failure: tool_failure(result) }
+        Self { json: result.to_owned(), failure: tool_failure(result), error_code: None }
     }
 
     fn from_error(error: &str) -> Self {
@@ -72,13 +75,19 @@ impl Reply {
             Value::Null => format!("error: {text}"),
             code => format!("error {code}: {text}"),
         };
-        Self { json: error.to_owned(), failure: Some(failure) }
+        Self { json: error.to_owned(), failure: Some(failure), error_code: fields["code"].as_i64() }
     }
 }
 
 /// A tool reports its own failure as a result with `isError`, not as a JSON-RPC error.
 fn tool_failure(result: &str) -> Option<String> {
-    let ToolResult { is_error, content } = serde_json::from_str(result).ok()?;
+    let ToolResult { is_error, result_type, content } = serde_json::from_str(result).ok()?;
+    if result_type == "input_required" {
+        return Some(
+            "the call is unfinished: the server asks for input, which Hyperscale does not give"
+                .to_owned(),
+        );
+    }
     if !is_error {
         return None;
     }
@@ -105,7 +114,7 @@ mod tests {
 
         assert_eq!(
             Reply::find(stream, 7),
-            Some(Reply { json: r#"{"n":1.50}"#.to_owned(), failure: None })
+            Some(Reply { json: r#"{"n":1.50}"#.to_owned(), failure: None, error_code: None })
         );
         assert_eq!(
             [Reply::find(stream, 8), Reply::find("<html>", 7), Reply::find("{", 7)],
@@ -118,6 +127,9 @@ mod tests {
         assert_eq!(
             failure(r#"{"id":7,"result":{"content":[{"text":"no"}],"isError":true}}"#),
             "the tool returned `isError`: no"
+        );
+        assert!(
+            failure(r#"{"id":7,"result":{"resultType":"input_required"}}"#).contains("unfinished")
         );
     }
 }

@@ -26,7 +26,8 @@ async fn only_a_retry_reuses_the_session_of_a_failed_closing_step() {
     let secrets = Secrets::default();
     let protocols =
         Protocols::of_client(&NetSettings::default(), &HttpSettings::default(), &secrets);
-    let keys = json!({ "url": server.url(), "tool": "add", "close": true });
+    let keys =
+        json!({ "url": server.url(), "tool": "add", "close": true, "revision": "2025-11-25" });
     let call = Mcp::prepare(&keys, &Files::new()).unwrap();
     let mut session = Mcp::session(&Rc::default());
     let vu = VuContext {

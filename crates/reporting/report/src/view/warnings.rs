@@ -156,7 +156,7 @@ fn unsent_text(result: &JobResult, step: &StepSummary) -> Option<String> {
     let example = result.exchanges.iter().find(|example| {
         let planned = result.plan.steps.get(example.step.get());
         // A request that the target has refused has a cause.
-        example.outcome == Outcome::Connect
+        matches!(example.outcome, Outcome::Connect | Outcome::Protocol)
             && example.cause.is_empty()
             && planned.is_some_and(|planned| planned.name == step.name)
     });

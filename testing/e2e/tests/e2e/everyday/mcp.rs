@@ -1,8 +1,9 @@
-//! MCP, against servers of its SDK.
+//! MCP, against servers of its SDKs. That of Node.js has only revisions with sessions.
 
 use hyperscale_mock_server::{MockServer, Response};
 use hyperscale_test_requires::needs;
-use hyperscale_testkit::World;
+use hyperscale_testkit::{Process, WITHIN, World, free_addresses, until};
+use serde_json::json;
 
 use super::Server;
 
@@ -101,4 +102,99 @@ workflows:
     run.ended.expect(0);
     assert_eq!(provider.requests().len(), 4);
     server.has_logged(&[("opened", 2), ("called add", 4), ("closed", 2)]);
+}
+
+#[needs("python:mcp", "python:uvicorn")]
+#[test]
+fn a_server_of_both_revisions_gets_the_one_that_a_step_needs() {
+    let world = World::new();
+    let server = Server::start(&world, "mcp_replica.py");
+
+    let run = server.run_steps(
+        "{ vus: 2, iterations: 1 }",
+        r#"
+- { name: newest, mcp: { url: /mcp, tool: add, arguments: { a: 2, b: 3 } }, check: 'json("$.content[0].text") == "5"' }
+- { name: pinned, mcp: { url: /mcp, tool: add, arguments: { a: 2, b: 3 }, revision: 2025-11-25 } }
+- { name: ping, mcp: { url: /mcp, method: ping } }
+- { name: read, mcp: { url: /mcp, method: resources/read, params: { uri: "shop://stock/café" } } }
+- { name: header, mcp: { url: /mcp, tool: locate, arguments: { region: " Zürich" } } }
+- { name: known, mcp: { url: /mcp, tool: locate, arguments: { region: west } } }
+- { name: unknown, mcp: { url: /mcp, method: no/such, allow_errors: true }, check: 'json("$.code") == -32601' }
+- { name: hang, mcp: { url: /mcp, tool: hang }, timeout: 2s }"#,
+    );
+
+    let passed = ["newest", "pinned", "ping", "read", "header", "known", "unknown"]
+        .map(|step| format!("{step} ok 2"));
+    let expected: Vec<_> = passed.iter().map(String::as_str).chain(["hang timeout 2"]).collect();
+    run.expect(99, &expected);
+    assert_eq!(run.summary["totals"]["retries"], 2, "{}", run.ended);
+    server.has_logged(&[
+        ("added in 2026-07-28", 2),
+        ("added in 2025-11-25", 2),
+        ("located", 4),
+        ("cancelled", 2),
+    ]);
+}
+
+#[needs("nginx", "python:mcp", "python:uvicorn")]
+#[test]
+fn replicas_need_no_sticky_routing_without_sessions() {
+    let world = World::new();
+    let [first, second] = [(); 2].map(|()| Server::start(&world, "mcp_replica.py"));
+    let [one, other] = [&first, &second].map(|replica| replica.url.trim_start_matches("http://"));
+    let address = free_addresses(1).remove(0);
+    let config = format!(
+        "daemon off; master_process off; pid nginx.pid; error_log stderr; events {{}}
+         http {{
+           access_log off;
+           client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;
+           upstream replicas {{ server {one}; server {other}; }}
+           server {{
+             listen {address};
+             location / {{ proxy_pass http://replicas; proxy_set_header Host $http_host; proxy_http_version 1.1; }}
+           }}
+         }}"
+    );
+    let config = world.write("nginx.conf", config);
+    let _nginx =
+        Process::start(world.of("nginx").arg("-p").arg(world.path("")).arg("-c").arg(config));
+    until("nginx listens", WITHIN, || std::net::TcpStream::connect(&address).ok());
+
+    let step = format!(
+        "- {{ name: add, mcp: {{ url: 'http://{address}/mcp', tool: add, arguments: {{ a: 2, b: 3 }} }} }}"
+    );
+    let run = first.run_steps("{ vus: 1, iterations: 20 }", &step);
+
+    run.expect(0, &["add ok 20"]);
+    let [one, other] =
+        [one, other].map(|replica| format!("served by {}", replica.rsplit_once(':').unwrap().1));
+    first.has_logged(&[(&one, 10), (&other, 10)]);
+}
+
+#[test]
+fn a_server_without_a_shared_revision_is_not_blamed() {
+    let world = World::new();
+    let server = MockServer::http(|_| {
+        let error =
+            json!({ "code": -32022, "message": "no", "data": { "supported": ["2031-01-01"] } });
+        Response::status("400 Bad Request")
+            .body(json!({ "jsonrpc": "2.0", "error": error }).to_string())
+    });
+    let test = format!(
+        "thresholds: [ failed < 1% ]
+workflows:
+  w:
+    load: {{ vus: 1, iterations: 3 }}
+    steps:
+      - mcp: {{ url: '{}', tool: add }}",
+        server.url()
+    );
+
+    let (ended, summary) = world.run_test(&world.write("test.yaml", test), &[]);
+
+    ended.expect(115);
+    assert_eq!(summary["totals"]["failed"], 0, "{ended}");
+    let text = ended.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(text.contains("share no revision"), "{ended}");
+    assert!(text.contains("the server offers 2031-01-01, and Hyperscale speaks"), "{ended}");
 }
