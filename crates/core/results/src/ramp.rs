@@ -355,7 +355,9 @@ impl<'a> EvaluatedRamp<'a> {
         let means: Vec<f64> =
             self.passed().map(|level| level.period.latency.mean().as_secs_f64()).collect();
         let usual = median(means.iter().copied().take(means.len().div_ceil(2))).unwrap_or(0.0);
-        means.last_chunk().is_some_and(|[a, b, c]| a < b && b < c && *c > 2.0 * usual)
+        // After a single jump, such as a latency spike, the last rise is only noise.
+        let keeps_climbing = |[a, b, c]: &[f64; 3]| a < b && c - b > (b - a) / 4.0;
+        means.last_chunk().is_some_and(|last| keeps_climbing(last) && last[2] > 2.0 * usual)
     }
 
     /// Whether the ramp has ended with clearly more errors than it began with, or with its first refusals.
