@@ -162,17 +162,19 @@ fn parse_time_of_day(text: &str) -> Option<i64> {
     (hour < 24 && minute < 60 && second < 60).then_some(hour * 3_600 + minute * 60 + second)
 }
 
-/// Parses `Z`, `+hh:mm`, or `-hh:mm` into minutes ahead of UTC.
+/// Parses `Z`, or an offset such as `+02:00`, `-0200`, or `+02`, into minutes ahead of UTC. RFC 3339
+/// has only the first of these offsets, but ISO 8601 and many programs also have the others.
 fn parse_zone_minutes(zone: &str) -> Option<i64> {
-    let sign = match zone.as_bytes() {
-        [b'Z' | b'z'] => return Some(0),
-        [b'+', _, _, b':', _, _] => 1,
-        [b'-', _, _, b':', _, _] => -1,
+    let (sign, offset) = match zone.split_at_checked(1)? {
+        ("Z" | "z", "") => return Some(0),
+        ("+", offset) => (1, offset),
+        ("-", offset) => (-1, offset),
         _ => return None,
     };
 
-    let (hours, _) = take_digits(zone.get(1..)?, 2)?;
-    let (minutes, _) = take_digits(zone.get(4..)?, 2)?;
+    let (hours, rest) = take_digits(offset, 2)?;
+    let digits = if rest.is_empty() { "00" } else { rest.strip_prefix(':').unwrap_or(rest) };
+    let (minutes, _) = take_digits(digits, 2).filter(|(_, rest)| rest.is_empty())?;
     (hours < 24 && minutes < 60).then_some(sign * (hours * 60 + minutes))
 }
 
@@ -200,7 +202,9 @@ mod tests {
     #[test]
     fn parses_rfc_3339_and_rejects_invalid_dates() {
         assert_eq!(parse_instant("2000-02-29T00:00:00.123Z"), Some(951_782_400_123));
-        assert_eq!(parse_instant("2000-02-29T02:00:00+02:00"), Some(951_782_400_000));
+        for zone in ["+02:00", "+0200", "+02"] {
+            assert_eq!(parse_instant(&format!("2000-02-29T02:00:00{zone}")), Some(951_782_400_000));
+        }
         for text in [
             "",
             "2000-02-30T00:00:00Z",

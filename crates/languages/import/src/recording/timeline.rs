@@ -99,7 +99,13 @@ pub(super) fn in_order<'a>(entries: &'a [Entry<'a>], report: &mut Report) -> Vec
     for (entry, number) in entries.iter().zip(1..) {
         // An entry without a valid time stays behind the one before it.
         let previous_ms = timeline.last().map_or(0, |previous| previous.start_ms);
-        let start_ms = parse_instant(&entry.started_date_time).unwrap_or(previous_ms);
+        let start_ms = parse_instant(&entry.started_date_time).unwrap_or_else(|| {
+            let note = "a start time is not valid, so the pause before it is lost";
+            if !entry.started_date_time.is_empty() {
+                report.note_difference(&format!("entry {number}"), note);
+            }
+            previous_ms
+        });
 
         match Url::parse(&entry.request.url) {
             Ok(mut url) if ["http", "https", "ws", "wss"].contains(&url.scheme()) => {
