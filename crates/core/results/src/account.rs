@@ -295,8 +295,9 @@ impl AccountView {
         let name = plain(&self.workflow);
         let missing = self.causes.iter().map(|missing| AccountRemark {
             what: format!(
-                "{} of the load of {name} is missing",
-                percent(missing.amount, self.planned)
+                "{} of the load of {name} {}",
+                percent(missing.amount, self.planned),
+                if missing.cause == LoadCause::RowsUsedUp { "did not run" } else { "is missing" }
             ),
             why: missing.text.clone(),
             advice: missing.advice.clone(),

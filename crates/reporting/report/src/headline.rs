@@ -45,6 +45,8 @@ pub fn headline(summary: &Summary) -> String {
     }
     if !caveats.is_empty() {
         line += &format!(", but {}", caveats.join(", and "));
+    } else if is_decided && is_success && summary.account.iter().any(has_used_up_its_rows) {
+        line += "; the load ended when the unique rows were used up";
     }
 
     // If the exit code follows k6 or Locust, even a job that ended early is described by its
@@ -128,12 +130,18 @@ fn got_no_response(totals: &Totals) -> bool {
     timeouts == totals.ended() && timeouts + totals.unanswered > 1
 }
 
-/// Describes the workflow that lacks the most load, if that is at least half, whatever the cause.
+/// Whether a workflow has ended early only because it had used each of its rows, as the test asked.
+fn has_used_up_its_rows(account: &AccountView) -> bool {
+    let mut causes = account.causes.iter().map(|missing| missing.cause).peekable();
+    causes.peek().is_some() && causes.all(|cause| cause == LoadCause::RowsUsedUp)
+}
+
+/// Describes the workflow that lacks the most load, if that is at least half.
 fn missing_load(accounts: &[AccountView]) -> Option<String> {
     let fraction = |account: &AccountView| account.missing / account.planned;
     let worst = accounts
         .iter()
-        .filter(|account| fraction(account) >= 0.5)
+        .filter(|account| fraction(account) >= 0.5 && !has_used_up_its_rows(account))
         .max_by(|a, b| fraction(a).total_cmp(&fraction(b)))?;
 
     let of_workflow =
