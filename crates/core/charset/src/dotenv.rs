@@ -11,7 +11,11 @@
 //! `$NAME` refers only to earlier lines, never to the environment. A script can parse such a text
 //! on a worker, and must not learn that worker's variables.
 
+mod compose;
+
 use std::collections::BTreeMap;
+
+pub use self::compose::ComposeVariables;
 
 /// A line that is not an assignment. The message omits its text, which may be a secret.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -25,6 +29,26 @@ pub enum DotenvError {
     /// A quoted value has no end.
     #[error("the quote in line {line} is never closed")]
     OpenQuote {
+        /// Counted from 1.
+        line: usize,
+    },
+    /// A `${` begins no reference that Compose knows.
+    #[error("line {line} has an invalid `${{`; if it is part of the value, use single quotes")]
+    InvalidReference {
+        /// Counted from 1.
+        line: usize,
+    },
+    /// A reference such as `${NAME:?}` has no value.
+    #[error("line {line} requires the variable `{name}`, which is not set")]
+    Required {
+        /// Counted from 1.
+        line: usize,
+        /// The name of the variable.
+        name: String,
+    },
+    /// References have made a value too large.
+    #[error("the value in line {line} has more than 1 MiB")]
+    TooLong {
         /// Counted from 1.
         line: usize,
     },
