@@ -15,6 +15,8 @@ pub(crate) const ACCESS_LOG: Target = Target {
             has_resources: false,
             deletes_collections: false,
             recognizes_forms: true,
+            varies_pauses: true,
+            logs_in_once: false,
             replay: Some(Replay::Sessions),
             environment: None,
             accounts: None,

@@ -43,6 +43,8 @@ const TARGETS: &[Target] = &[
     text::HTML,
     text::CSV,
     text::BANDWIDTH,
+    text::ENV_FILE,
+    text::URL_LIST,
     bodies::TEMPLATE,
     text::CREDENTIALS,
     access_log::ACCESS_LOG,

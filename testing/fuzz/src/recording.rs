@@ -27,6 +27,8 @@ pub(crate) const RECORDED_ESCAPES: Target = Target {
             has_resources: false,
             deletes_collections: false,
             recognizes_forms: true,
+            varies_pauses: true,
+            logs_in_once: false,
             replay: None,
             environment: None,
             accounts: None,

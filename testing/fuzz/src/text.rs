@@ -31,6 +31,41 @@ pub(crate) const BANDWIDTH: Target = Target {
     seeds: || texts(&["1.5Mbps", "512 kbit/s", "1_000KiB/s"]),
 };
 
+/// Any value comes back from single quotes as it was.
+pub(crate) const ENV_FILE: Target = Target {
+    name: "env-file",
+    run: |input| {
+        let mut variables = hyperscale_charset::dotenv::ComposeVariables::default();
+        let is_valid = variables.read(&String::from_utf8_lossy(input), &|_| None).is_ok();
+
+        if let Some(value) = variables.values.remove("A").filter(|it| !it.contains(['\\', '\r'])) {
+            variables.read(&format!("A='{}'", value.replace('\'', "\\'")), &|_| None).unwrap();
+            assert_eq!(variables.values["A"], value);
+        }
+        is_valid
+    },
+    seeds: || texts(&["export B=1 # note\nA=\"${B:-${C+x}}\\n$$B\"\nC\nD: 'it\\'s'"]),
+};
+
+/// The table of a list of URLs is read back with three columns.
+pub(crate) const URL_LIST: Target = Target {
+    name: "url-list",
+    run: |input| {
+        let Ok(list) = hyperscale_import::UrlList::parse(&String::from_utf8_lossy(input)) else {
+            return false;
+        };
+
+        let table = list.to_table("GET");
+        let options = Options { delimiter: Some(b','), ..Options::default() };
+        let read = hyperscale_data_files::read(table.as_bytes(), &options, &mut |_| Ok(()));
+        assert_eq!(read.unwrap().columns, ["name", "method", "url"], "{table}");
+        true
+    },
+    seeds: || {
+        texts(&["url\n# note\nhttp://a.example/items/7?q=a,b\nPOST /cart\n\"https://[::1]:8/é\""])
+    },
+};
+
 /// The JSON of checks and captures must be valid exactly if serde_json says so.
 pub(crate) const JSON: Target = Target {
     name: "json",

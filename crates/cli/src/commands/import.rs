@@ -16,8 +16,8 @@ use crate::input::importing::{ImportFlags, Input, import_to_file, verify_existin
   hyperscale import openapi.yaml -o test.yaml --target http://127.0.0.1:8000
   hyperscale import shop.postman_collection.json -o test.yaml --postman-env staging.json")]
 pub(crate) struct ImportArgs {
-    /// HAR, curl commands, OpenAPI, a Postman collection, a JMeter plan or an access log, plain
-    /// or compressed with gzip; `-` for standard input
+    /// HAR, curl commands, OpenAPI, a Postman collection, a JMeter plan, an access log or a list
+    /// of URLs, plain or compressed with gzip; `-` for standard input
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
     /// Postman environment with the values of a collection's variables

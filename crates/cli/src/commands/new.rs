@@ -3,6 +3,7 @@
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
+use hyperscale_loader::is_script;
 use hyperscale_locust::is_locustfile;
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_system::shell;
@@ -12,11 +13,14 @@ use serde_json::json;
 use crate::console::print::{print, print_json, say};
 use crate::input::importing::write_schema_beside;
 
+const SCRIPT_TEMPLATE: &str = include_str!("first_script.js.txt");
+
 /// Flags of `new`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   hyperscale new                                   # lists the templates
   hyperscale new test.yaml                         # creates a first test
+  hyperscale new script.js                         # creates a k6 script
   hyperscale new locustfile.py                     # creates a test in Python
   hyperscale new api-with-login --out shop.yaml")]
 pub(crate) struct NewArgs {
@@ -43,6 +47,9 @@ pub(crate) fn new(args: &NewArgs) -> Result<Exit, Failure> {
     }
     if is_locustfile(name) {
         return create_test_file(hyperscale_locust::TEMPLATE, destination);
+    }
+    if is_script(name) && !name.ends_with(".tar") {
+        return create_test_file(SCRIPT_TEMPLATE, destination);
     }
 
     let Some(template) = TEMPLATES.iter().find(|template| template.name == name) else {
@@ -76,7 +83,7 @@ fn create_test_file(text: &str, path: &Path) -> Result<Exit, Failure> {
         _ => Failure::caused(Exit::Io, &format!("cannot write {shown}"), &error),
     })?;
 
-    if !is_locustfile(&path.to_string_lossy()) {
+    if !is_locustfile(&shown.to_string()) && !is_script(&shown.to_string()) {
         write_schema_beside(path)?;
     }
     say(&format!("created {shown}; try it with `hyperscale run {} --debug`", shell::quote(&shown)));

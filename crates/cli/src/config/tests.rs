@@ -336,7 +336,6 @@ fn page() -> String {
 #[test]
 fn flags_of_our_own_are_not_among_those_of_scripts() {
     let of_scripts = [
-        "env",
         "like_k6",
         "not_secret",
         "no_setup",

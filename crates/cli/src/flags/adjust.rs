@@ -2,7 +2,7 @@
 
 use crate::flags::bandwidth::BandwidthFlag;
 
-/// Flags that select workflows, add thresholds, and limit the bandwidth.
+/// Flags that select workflows, add thresholds, limit the bandwidth, and supply variables.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct AdjustArgs {
     /// Run only this workflow, k6 scenario or Locust user class, with its dependencies, setup and
@@ -17,4 +17,8 @@ pub(crate) struct AdjustArgs {
     /// workflow with its own limit keeps it
     #[arg(long, alias = "limit-rate", value_name = "RATE")]
     pub(crate) bandwidth: Option<BandwidthFlag>,
+    /// Read the test's environment variables and secrets from this file, such as .env. Variables of
+    /// the shell take precedence; repeatable
+    #[arg(long = "env-file", value_name = "FILE")]
+    pub(crate) env_files: Vec<std::path::PathBuf>,
 }

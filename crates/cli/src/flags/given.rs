@@ -4,6 +4,8 @@ use std::ffi::OsString;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args as _, Command};
+use hyperscale_loader::is_script;
+use hyperscale_locust::is_locustfile;
 use hyperscale_plan::{ArgumentRecorder, CommandLine};
 use hyperscale_yaml::Compiled;
 
@@ -167,9 +169,12 @@ impl GivenFlags {
             list.push(recorder.flag(name, value.as_deref()));
         }
 
-        // A script reads the variables of `--env` too, but the flags already have those.
+        // A script reads the variables of `--env` too, but the flags already have those. A YAML test
+        // keeps them, because the web page repeats it without its flags.
         let invocation = test.plan.invocation.get_or_insert_default();
-        invocation.variables.retain(|variable| !self.sets_variable(&variable.name));
+        if source.is_none_or(|source| is_script(source) || is_locustfile(source)) {
+            invocation.variables.retain(|variable| !self.sets_variable(&variable.name));
+        }
         invocation.command = Some(line);
     }
 

@@ -165,8 +165,9 @@ pub(crate) struct ScriptArgs {
     /// Ignore the thresholds of the test
     #[arg(long)]
     pub(crate) no_thresholds: bool,
-    /// Variable for __ENV, such as BASE_URL=http://localhost; repeatable
-    #[arg(long = "env", short = 'e', help_heading = SCRIPTS, value_name = "NAME=VALUE")]
+    /// Environment variable for the test, such as BASE_URL=http://localhost. A script reads it from
+    /// __ENV; repeatable
+    #[arg(long = "env", short = 'e', value_name = "NAME=VALUE")]
     pub(crate) env: Vec<String>,
     #[command(flatten)]
     pub(crate) behavior: BehaviorArgs,

@@ -17,12 +17,12 @@ use crate::flags::values::ValueError;
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct OutputArgs {
     /// Save or stream the results; repeatable. For a report, use html=PATH, json=PATH, csv=PATH,
-    /// junit=PATH or markdown=PATH. The path `-` means standard output. For a CSV table, use
+    /// junit=PATH or markdown=PATH, or just a path such as report.html. The path `-` means standard output. For a CSV table, use
     /// steps=PATH, errors=PATH or requests=PATH. For raw samples in k6's format, use k6-json=PATH.
     /// To stream live metrics, name a backend, such as influxdb=http://HOST:8086/write?db=load. To
     /// log up to 10,000 failed requests and their responses, use failures=PATH. To choose where
     /// `save` steps write, use saved=FOLDER
-    #[arg(long = "out", short = 'o', value_name = "KIND=PATH")]
+    #[arg(long = "out", short = 'o', value_name = "KIND=PATH", value_parser = out_with_kind)]
     pub(crate) outs: Vec<String>,
     /// Compare this run with the test's baseline, and exit with 99 on a regression. To compare with
     /// a file from `--out json`, give its path. For a baseline of several runs, give a folder or
@@ -55,6 +55,11 @@ pub(crate) struct AcceptArgs {
     /// such a difference causes exit code 115. `steps` includes their kinds of responses
     #[arg(long, value_name = "WHAT", value_delimiter = ',', value_parser = mismatch_kind)]
     pub(crate) accept: Vec<MismatchKind>,
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "clap requires a result")]
+pub(crate) fn out_with_kind(text: &str) -> Result<String, std::convert::Infallible> {
+    Ok(hyperscale_runner::outputs::files::with_kind(text))
 }
 
 fn mismatch_kind(text: &str) -> Result<MismatchKind, ValueError> {

@@ -61,6 +61,12 @@ pub(crate) struct ImportFlags {
     /// Data file with the columns `user` and `password`. Each VU logs in with a different row
     #[arg(long, value_name = "FILE")]
     pub(crate) accounts: Option<PathBuf>,
+    /// Let each VU of a recording log in once and stay logged in, instead of in each iteration
+    #[arg(long)]
+    pub(crate) login_once: bool,
+    /// Keep the recorded length of pauses. By default, each varies from 50% to 150% of that length
+    #[arg(long)]
+    pub(crate) exact_pauses: bool,
 }
 
 /// The source of an import.
@@ -224,6 +230,8 @@ fn translate(
             has_resources: flags.resources,
             deletes_collections: flags.allow_deletes,
             recognizes_forms: !flags.no_forms,
+            varies_pauses: !flags.exact_pauses,
+            logs_in_once: flags.login_once,
             replay: input.replay,
             environment: input.environment.as_deref(),
             accounts: accounts
@@ -424,7 +432,7 @@ fn describe_elements(elements: &Count, format: Format) -> String {
         Format::OpenApi => "request input",
         Format::Postman => "collection element",
         Format::JMeter => "plan element",
-        Format::AccessLog => "setting",
+        Format::AccessLog | Format::UrlList => "setting",
     };
     format!("{} translated", translated_count(elements, noun))
 }

@@ -1,4 +1,5 @@
-//! Compiles the test that the command line names: a URL, a YAML file, a k6 script, or a locustfile.
+//! Compiles the test that the command line names: a URL, a file of URLs, a YAML file, a k6 script, or
+//! a locustfile.
 //!
 //! Flags reach a YAML test as overrides of the form `PATH=VALUE`, like those of `--set`. For a URL,
 //! a test file is generated, so that the same compiler checks it.
@@ -8,6 +9,7 @@ mod from_url;
 mod load_flags;
 mod settings;
 mod test_file;
+mod variables;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -19,7 +21,7 @@ use hyperscale_runner::Test;
 use hyperscale_runner::exit::Failure;
 use hyperscale_yaml::{Compiled, is_k6_script};
 
-use self::from_url::compile_url;
+use self::from_url::{compile_url, compile_url_list, is_url_list};
 use self::load_flags::{has_load_flags, load_override, replaced_load_warning};
 pub(crate) use self::settings::parse_headers;
 use self::settings::{TestKind, setting_overrides};
@@ -60,6 +62,9 @@ fn compile_build(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
     let mut test = match as_url(source) {
         Some(_) if args.environment.is_some() => {
             return Err(Failure::invalid("--environment is for test files, not for a URL"));
+        }
+        Some(_) if !args.adjust.env_files.is_empty() => {
+            return Err(Failure::invalid("--env-file is for test files, not for a URL"));
         }
         Some(url) => compile_url(&url, args)?.into(),
         None => load_file(source, args)?,
@@ -121,32 +126,35 @@ fn name_partial_run(plan: &mut Plan, args: &LoadArgs) {
 
 /// Compiles the test in a file of any language. The source `-` is standard input.
 pub(crate) fn load_file(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
-    let exists = Path::new(source).exists();
-    if !exists && let Some(hint) = missing_file_hint(source) {
+    if !Path::new(source).exists()
+        && let Some(hint) = missing_file_hint(source)
+    {
         return Err(Failure::invalid(hint));
     }
-    // A missing file may be a URL without its scheme, which the error from reading it explains.
-    if args.auth.is_some() && (exists || source == "-") {
-        let message = "--auth is for a URL. A script or locustfile sets its own credentials; for a \
-                       YAML test, write --set 'defaults.auth={ basic: { user: USER, password: PASSWORD } }'";
-        return Err(Failure::invalid(message));
-    }
+    let variables = variables::file_variables(args)?;
+    let script_args = &variables::with_script_variables(args, &variables);
 
     if is_locustfile(source) {
+        refuse_auth(args)?;
         // The overrides come from `--set` and `--bandwidth`, and then from flags such as
         // `--insecure`. `setting_overrides` also rejects the flags that are only for k6 scripts.
         let mut sets = args.overrides();
         sets.extend(setting_overrides(TestKind::Locustfile, args)?);
-        return crate::locust::load_locustfile(source, args, &sets);
+        return crate::locust::load_locustfile(source, script_args, &sets);
     }
     if hyperscale_loader::is_script(source) || args.runner.is_some() {
-        return compile_script(source, None, args);
+        refuse_auth(args)?;
+        return compile_script(source, None, script_args);
     }
 
-    // Standard input has no extension, so its content decides the language.
     let file = TestFile::read(source)?;
+    if is_url_list(source, &file) {
+        return compile_url_list(source, &file, args).map(Test::from);
+    }
+    refuse_auth(args)?;
+    // Standard input has no extension, so its content decides the language.
     if source == "-" && is_k6_script(&file.text) {
-        return compile_script("stdin.js", Some(file.text), args);
+        return compile_script("stdin.js", Some(file.text), script_args);
     }
     if is_test_run(&file.text) {
         return Err(Failure::invalid(format!(
@@ -154,7 +162,16 @@ pub(crate) fn load_file(source: &str, args: &LoadArgs) -> Result<Test, Failure> 
              `hyperscale run {source} --on kubernetes`"
         )));
     }
-    compile_yaml(source, &file, args).map(Test::from)
+
+    let compiled = compile_yaml(source, &file, &variables::with_yaml_variables(args, variables)?)?;
+    variables::refuse_undeclared(&compiled.plan, args)?;
+    Ok(compiled.into())
+}
+
+fn refuse_auth(args: &LoadArgs) -> Result<(), Failure> {
+    let message = "--auth is for a URL. A script or locustfile sets its own credentials; for a \
+                   YAML test, write --set 'defaults.auth={ basic: { user: USER, password: PASSWORD } }'";
+    if args.auth.is_some() { Err(Failure::invalid(message)) } else { Ok(()) }
 }
 
 /// Explains a missing file that is really a URL of another protocol, is a pattern, or has the wrong

@@ -56,7 +56,7 @@ pub(crate) struct LocustArgs {
     #[arg(long, value_name = "RATE", value_parser = values::rate_text)]
     rate: Option<String>,
     /// Save or stream results as `hyperscale run` does, such as html=report.html; repeatable
-    #[arg(long = "out", value_name = "KIND=PATH")]
+    #[arg(long = "out", value_name = "KIND=PATH", value_parser = crate::flags::outputs::out_with_kind)]
     outs: Vec<String>,
     /// Set a key from the YAML test format, such as run.datacenters=all; repeatable
     #[arg(long = "set", value_name = "PATH=VALUE")]

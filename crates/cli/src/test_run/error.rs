@@ -1,6 +1,6 @@
 //! Why a `TestRun` cannot run.
 
-use hyperscale_import::YamlError;
+use hyperscale_data_files::YamlError;
 use hyperscale_runner::exit::Failure;
 
 /// Each message follows the name of the manifest.

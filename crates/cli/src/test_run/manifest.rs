@@ -1,6 +1,6 @@
 //! Finds the `TestRun` in a file, and accounts for each of its fields.
 
-use hyperscale_import::parse_yaml_documents;
+use hyperscale_data_files::parse_yaml_documents;
 use serde_json::Value;
 
 use super::error::TestRunError;

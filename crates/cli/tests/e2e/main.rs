@@ -9,6 +9,7 @@ mod baselines;
 mod commands;
 mod data_files;
 mod demo;
+mod env_files;
 #[cfg(unix)]
 mod failover;
 mod importing;
@@ -24,7 +25,9 @@ mod redirection;
 mod releases;
 #[cfg(unix)]
 mod reports;
+mod schemas;
 mod script_steps;
 mod smoke;
+mod url_lists;
 #[cfg(windows)]
 mod windows;

@@ -283,6 +283,9 @@ pub struct Check {
     pub check: CheckIndex,
     /// The check passes if this is true.
     pub condition: Expr,
+    /// The blob with the schemas that the response must match. It takes the place of the condition.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub contract: Option<BlobHash>,
     /// Only count failures, without failing the request.
     #[serde(default)]
     pub warn: bool,

@@ -125,7 +125,10 @@ impl RequestStep {
     #[must_use]
     pub fn reads_body(&self) -> bool {
         self.captures.iter().any(|capture| capture.from.is_in_body())
-            || self.checks.iter().any(|check| check.condition.reads_body())
+            || self
+                .checks
+                .iter()
+                .any(|check| check.contract.is_some() || check.condition.reads_body())
     }
 
     /// Whether a check decides which statuses pass. Without one, 400 and above fail.
@@ -294,6 +297,7 @@ impl Plan {
             steps(workflow, &mut |step| {
                 if let Action::Request(request) = &step.action {
                     found.extend(&request.call.files);
+                    found.extend(request.checks.iter().filter_map(|check| check.contract));
                 }
             });
         }

@@ -22,6 +22,9 @@
 //! assert_eq!(rows, ["ann/one"]);
 //! # Ok::<(), hyperscale_data_files::ReadError>(())
 //! ```
+//!
+//! [`parse_json_or_yaml`] reads a schema or an API description, and [`JoinedDocument`] adds the files
+//! that such a description refers to.
 
 mod delimited;
 mod detected;
@@ -29,16 +32,20 @@ mod error;
 mod file_type;
 mod layout;
 mod record;
+mod references;
 mod rows;
 mod suspicious_rows;
 mod table;
 mod workbook;
+mod yaml;
 
 pub use delimited::split_leniently;
 pub use detected::{DetectedFormat, FileKind, ReadWarning};
 pub use error::{ReadError, TooLarge};
 pub use file_type::read;
+pub use references::{JoinedDocument, ReadFile, UnresolvedReference};
 pub use table::{Options, Sink, Table};
+pub use yaml::{DocumentError, YamlError, parse_json_or_yaml, parse_yaml_documents};
 
 #[cfg(test)]
 mod tests;

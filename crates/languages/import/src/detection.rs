@@ -6,7 +6,7 @@ use serde::Deserialize as _;
 use serde_json::value::RawValue;
 
 use crate::access_log::{self, UnknownLog};
-use crate::{Format, curl};
+use crate::{Format, UrlList, curl};
 
 /// Number of lines that are searched for commands before an input is tried as a log.
 const LEADING_LINES: usize = 1_000;
@@ -22,8 +22,8 @@ pub(crate) enum FormatError {
     #[error("it is a Postman environment; import the collection, with --postman-env")]
     Environment,
     #[error(
-        "it is none of HAR, curl commands, OpenAPI, a Postman collection, a JMeter plan, or an \
-         access log\n  if it is meant as an access log: {0}"
+        "it is none of HAR, curl commands, OpenAPI, a Postman collection, a JMeter plan, a list of \
+         URLs, or an access log\n  if it is meant as an access log: {0}"
     )]
     Unknown(#[from] UnknownLog),
 }
@@ -33,6 +33,7 @@ pub(crate) fn format_of(text: &str) -> Result<Format, FormatError> {
         None => Err(FormatError::Empty),
         Some('{') => format_of_json(text),
         Some('<') if text.contains("<jmeterTestPlan") => Ok(Format::JMeter),
+        Some(_) if UrlList::recognizes(text) => Ok(Format::UrlList),
         Some(_) => format_of_lines(text),
     }
 }

@@ -37,6 +37,9 @@ pub(crate) enum ImportErrorKind {
     #[error("it is {}, and only an access log can be replayed", format.description())]
     NotReplayable { format: Format },
 
+    #[error("it is {}, and --login-once is for recordings", format.description())]
+    NoRecording { format: Format },
+
     #[error(transparent)]
     Har(crate::har::HarError),
 
@@ -44,7 +47,7 @@ pub(crate) enum ImportErrorKind {
     Curl(crate::curl::CurlError),
 
     #[error(transparent)]
-    OpenApi(crate::openapi::OpenApiError),
+    OpenApi(hyperscale_data_files::DocumentError),
 
     #[error(transparent)]
     Postman(crate::postman::PostmanError),
@@ -55,12 +58,18 @@ pub(crate) enum ImportErrorKind {
     #[error(transparent)]
     AccessLog(ReplayTooLarge),
 
+    #[error(transparent)]
+    UrlList(crate::UrlListError),
+
     /// The notes are those of the report, and explain why the requests were left out.
     #[error("it has no request that can be sent{}", indented_lines(notes))]
     NoRequests { notes: Vec<String> },
 
     #[error(transparent)]
     Accounts(#[from] AccountsError),
+
+    #[error(transparent)]
+    LoginOnce(#[from] crate::login_once::LoginOnceError),
 }
 
 fn indented_lines(lines: &[String]) -> String {

@@ -78,7 +78,7 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), HarError> {
             steps.push(request.into());
         }
     }
-    workflow_steps.extend(grouping::group_by_user_action(&exchanges, steps));
+    workflow_steps.extend(grouping::group_by_user_action(&exchanges, steps, test.options));
     add_workflow(workflow_steps, test);
     Ok(())
 }

@@ -4,8 +4,8 @@
 //! test with its supporting files. It works in four stages:
 //!
 //! 1. `compression` unpacks the input, and `detection` recognizes its [`Format`].
-//! 2. The *reader* for that format (`har`, `curl`, `openapi`, `postman`, `jmeter`, or `access_log`)
-//!    fills a `model::Test` with workflows, steps, and requests.
+//! 2. The *reader* for that format (`har`, `curl`, `openapi`, `postman`, `jmeter`, `access_log`, or
+//!    `url_list`) fills a `model::Test` with workflows, steps, and requests.
 //! 3. Passes that all formats share rewrite that model. `origin` finds the target, `accounts` gives
 //!    each VU its own login, `secrets` moves credentials into files, `typed_values` collects what
 //!    the user typed, and `variables` decides what each variable of the input becomes.
@@ -34,6 +34,7 @@ mod fields;
 mod har;
 mod jmeter;
 mod json_template;
+mod login_once;
 mod masking;
 mod mentions;
 mod model;
@@ -50,6 +51,7 @@ mod secrets;
 mod step;
 mod text;
 mod typed_values;
+mod url_list;
 mod variables;
 mod yaml;
 
@@ -63,7 +65,7 @@ use crate::model::Test;
 pub use crate::recorder::{BrowserSetupError, Recorder};
 pub use crate::recording::replayed::Replayed;
 pub use crate::report::{Count, Report};
-pub use crate::yaml::read::{YamlError, parse_yaml_documents};
+pub use crate::url_list::{UrlList, UrlListError};
 
 /// Maximum input size.
 pub const INPUT_BYTES_MAX: usize = 1 << 30;
@@ -76,6 +78,7 @@ pub const SCHEMA_FILE: &str = "hyperscale.schema.json";
 
 /// Settings of an import.
 #[expect(missing_debug_implementations, reason = "it holds a function")]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub struct Options<'a> {
     /// Name of the test file without its extension. Its files go into `NAME.files` and
     /// `NAME.secrets`.
@@ -90,6 +93,10 @@ pub struct Options<'a> {
     pub deletes_collections: bool,
     /// Whether recorded forms become `submit` steps, and steps are named after buttons and pages.
     pub recognizes_forms: bool,
+    /// Whether recorded pauses get a random length, so that VUs do not move in step.
+    pub varies_pauses: bool,
+    /// Whether each VU of a recording logs in once, instead of in each iteration.
+    pub logs_in_once: bool,
     /// Set if each line of an access log is sent at its time.
     pub replay: Option<Replay>,
     /// The JSON of a Postman environment.
@@ -142,6 +149,8 @@ pub enum Format {
     JMeter,
     /// The access log of a web server, a proxy, a load balancer, or a CDN.
     AccessLog,
+    /// A URL in each line.
+    UrlList,
 }
 
 impl Format {
@@ -155,6 +164,7 @@ impl Format {
             Self::Postman => "a Postman collection",
             Self::JMeter => "a JMeter plan",
             Self::AccessLog => "an access log",
+            Self::UrlList => "a list of URLs",
         }
     }
 }
@@ -169,7 +179,10 @@ pub const PLACEHOLDER: &str = model::UNKNOWN_VALUE;
 /// Fails if the input is in no known format, malformed, too large, or has no usable request.
 pub fn import(bytes: &[u8], options: &Options<'_>) -> Result<Imported, ImportError> {
     let mut test = read_input(bytes, options).map_err(ImportError)?;
-    run_passes(&mut test).map_err(ImportError)?;
+    // The only step of a list reads everything from a table, so there is nothing to rewrite.
+    if test.report.format != Format::UrlList {
+        run_passes(&mut test).map_err(ImportError)?;
+    }
     Ok(document::write(test))
 }
 
@@ -186,6 +199,9 @@ fn read_input<'a>(bytes: &[u8], options: &'a Options<'a>) -> Result<Test<'a>, Im
     if options.replay.is_some() && format != Format::AccessLog {
         return Err(ImportErrorKind::NotReplayable { format });
     }
+    if options.logs_in_once && format != Format::Har {
+        return Err(ImportErrorKind::NoRecording { format });
+    }
 
     let mut test = Test::new(format, options);
     match format {
@@ -195,6 +211,7 @@ fn read_input<'a>(bytes: &[u8], options: &'a Options<'a>) -> Result<Test<'a>, Im
         Format::Postman => postman::read(&text, &mut test).map_err(ImportErrorKind::Postman),
         Format::JMeter => jmeter::read(&text, &mut test).map_err(ImportErrorKind::JMeter),
         Format::AccessLog => access_log::read(&text, &mut test).map_err(ImportErrorKind::AccessLog),
+        Format::UrlList => url_list::read(&text, &mut test).map_err(ImportErrorKind::UrlList),
     }?;
     Ok(test)
 }
@@ -230,6 +247,9 @@ fn run_passes(test: &mut Test<'_>) -> Result<(), ImportErrorKind> {
     }
     typed_values::declare(test);
     har::require_typed_texts(test);
+    if test.options.logs_in_once {
+        login_once::move_login_to_setup(test)?;
+    }
 
     test.each_step(|_, step| {
         if let Some(request) = step.http_request() {

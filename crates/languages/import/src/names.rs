@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::text::percent_decoded;
+
 pub(crate) use hyperscale_plan::credentials::{is_secret, words};
 
 use crate::excerpt::excerpt;
@@ -91,6 +93,17 @@ fn starts_with_date(text: &str) -> bool {
 /// Whether a segment of a path is an ID rather than a word.
 pub(crate) fn is_id_segment(segment: &str) -> bool {
     is_number(segment) || looks_random(segment)
+}
+
+/// Returns a path without its query, and with `:id` for each segment that looks like an ID.
+pub(crate) fn path_pattern(path: &str) -> String {
+    let segments = path.split('?').next().unwrap_or_default().split('/');
+    // The escapes of a word such as `été` look random.
+    let is_id =
+        |segment: &str| is_id_segment(percent_decoded(segment).as_deref().unwrap_or(segment));
+    let segments: Vec<&str> =
+        segments.map(|segment| if is_id(segment) { ":id" } else { segment }).collect();
+    segments.join("/")
 }
 
 /// Splits a segment such as `issue12` into its word and its number. A version such as `v2` is too

@@ -15,7 +15,9 @@ mod security;
 mod spec;
 mod style;
 
-use serde_json::Value;
+use hyperscale_data_files::{
+    DocumentError, JoinedDocument, UnresolvedReference, parse_json_or_yaml,
+};
 
 use self::history::{History, RealResponse};
 use self::operation::{Operation, collection_patterns, ordered_operations, path_pattern};
@@ -23,30 +25,23 @@ use self::security::TokenEndpoints;
 use self::spec::{Spec, members};
 use crate::model::{REQUESTS_MAX, Test, Workflow};
 use crate::request::Request;
-use crate::yaml::read::YamlError;
 
 /// The remark for webhooks and callbacks.
 const OUTGOING_REQUESTS_REMARK: &str = "left out: requests that the API itself sends";
+const UNREADABLE_FILE: &str = "its file is missing, hidden, or outside the folder of the document";
 const COLLECTION_DELETION_REMARK: &str =
     "left out: deleting a whole collection; --allow-deletes keeps it";
 
-/// The reason why a document cannot be imported at all.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum OpenApiError {
-    #[error("its JSON is broken: {0}")]
-    Json(#[from] serde_json::Error),
-    #[error(transparent)]
-    Yaml(#[from] YamlError),
-}
-
 /// Adds the workflow for a document in JSON or YAML to a test.
-pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), OpenApiError> {
-    let root: Value = if text.trim_start().starts_with('{') {
-        serde_json::from_str(text)?
-    } else {
-        crate::yaml::read::parse(text)?
-    };
-    let spec = Spec { root: &root };
+pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), DocumentError> {
+    let document = JoinedDocument::new(parse_json_or_yaml(text.as_bytes())?, &mut |path| {
+        (test.options.read_file)(path).ok_or_else(|| UNREADABLE_FILE.to_owned())
+    });
+    for UnresolvedReference { reference, cause } in &document.unresolved {
+        test.report.note_difference(reference, &format!("a `$ref` is not resolved: {cause}"));
+    }
+
+    let spec = Spec { root: &document.root };
     let operations = ordered_operations(spec);
     let token_endpoints = TokenEndpoints::new(spec, &operations);
     let collections = collection_patterns(&operations);
@@ -88,7 +83,7 @@ impl<'d> Reader<'_, '_, 'd> {
     fn report_omissions(&mut self) {
         for (path, path_item) in members(&self.spec.root["paths"]) {
             if self.spec.resolve(path_item).is_null() {
-                let reason = "it is described in another file; bundle the document first";
+                let reason = "its `$ref` is not resolved";
                 self.test.report.leave_out_request(path, reason);
             }
         }

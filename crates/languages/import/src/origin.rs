@@ -15,7 +15,7 @@ use crate::step::Step;
 use crate::text::{Piece, Text};
 
 /// Target for an input that names none: the address of `hyperscale target`.
-const DEFAULT_TARGET: &str = "http://127.0.0.1:8080";
+pub(crate) const DEFAULT_TARGET: &str = "http://127.0.0.1:8080";
 /// Stands for an origin that the input does not name, until the main origin is known.
 const UNKNOWN_ORIGIN: &str = "http://guessed.invalid";
 /// The environment variable that holds the target.

@@ -7,7 +7,7 @@ use crate::capture::Source;
 use crate::json_template::JsonTemplate;
 use crate::request::Request;
 use crate::text::{Slot, Text, TextVisitor};
-use crate::yaml::Yaml;
+use crate::yaml::{Settings, Yaml};
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Step {
@@ -22,6 +22,8 @@ pub(crate) enum Step {
     Script { name: String, file: String, function: String, argument: JsonTemplate, into: String },
     /// An action without expressions, such as `pause: 1s`.
     Plain { action: &'static str, value: Yaml },
+    /// A step whose keys are final, and that no pass rewrites.
+    Verbatim(Settings),
     /// A pause whose length is an expression.
     PauseFor { millis: String },
     /// Assigns the value of an expression to a variable.

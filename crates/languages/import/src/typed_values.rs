@@ -154,11 +154,24 @@ fn note_variables(values: &[TypedValue], report: &mut Report) {
     let Some(example) = prose.or(values.last()) else { return };
 
     let note = format!(
-        "all VUs send the values that you typed; to vary one, edit the first step, as in \
-         `{}: '\"Text \" + string(vu.id)'`",
+        "all VUs send the values that you typed; if one must be unique, edit the first step, as in \
+         `{}: '\"Text \" + uuid()'`",
         example.name,
     );
     for typed in values {
         report.remark(&typed.name, &note);
     }
+
+    // A suffix would make an address invalid.
+    if let Some(typed) = values.iter().find(|typed| is_email_address(&typed.value)) {
+        let note =
+            format!("for a unique address, write `{}: 'uuid() + \"@example.com\"'`", typed.name);
+        report.remark(&typed.name, &note);
+    }
+}
+
+fn is_email_address(value: &Text) -> bool {
+    let parts =
+        value.as_literal().filter(|text| !text.contains(' ')).and_then(|text| text.split_once('@'));
+    parts.is_some_and(|(user, domain)| !user.is_empty() && domain.contains('.'))
 }

@@ -1,8 +1,7 @@
 //! The YAML values that a test file is built from.
 //!
-//! [`mod@write`] turns them into text. [`read`] is independent of them, and parses YAML input.
+//! [`mod@write`] turns them into text.
 
-pub(crate) mod read;
 mod write;
 
 use crate::text::Text;
@@ -53,11 +52,12 @@ impl Yaml {
 
     /// Returns a duration, in seconds if that needs no fraction.
     pub(crate) fn millis(millis: u64) -> Self {
-        if millis.is_multiple_of(1_000) {
-            Self::Plain(format!("{}s", millis / 1_000))
-        } else {
-            Self::Plain(format!("{millis}ms"))
-        }
+        Self::Plain(duration_text(millis))
+    }
+
+    /// Returns a range of durations, such as `1s..3s`.
+    pub(crate) fn millis_range(min: u64, max: u64) -> Self {
+        Self::Plain(format!("{}..{}", duration_text(min), duration_text(max)))
     }
 
     pub(crate) fn is_empty_collection(&self) -> bool {
@@ -106,6 +106,14 @@ impl Yaml {
         let mut document = String::new();
         write::write_block_style(self, 0, &mut document);
         document
+    }
+}
+
+fn duration_text(millis: u64) -> String {
+    if millis.is_multiple_of(1_000) {
+        format!("{}s", millis / 1_000)
+    } else {
+        format!("{millis}ms")
     }
 }
 

@@ -52,6 +52,8 @@ pub struct Changes<'a> {
     pub sets: &'a [(String, String)],
     /// The names and values of environment variables that override those of this process.
     pub variables: &'a [(String, String)],
+    /// The paths and contents of files that are not on the disk, for a generated test.
+    pub files: &'a [(String, Vec<u8>)],
     /// Added thresholds and selected workflows.
     pub adjustments: Adjustments<'a>,
 }
@@ -76,7 +78,7 @@ pub fn test_file(
         name,
         directory,
         protocols,
-        Changes { sets, variables: &[], adjustments },
+        Changes { sets, adjustments, ..Changes::default() },
     )
 }
 
@@ -92,9 +94,12 @@ pub fn changed_test_file(
     protocols: Registry,
     changes: Changes<'_>,
 ) -> Result<Compiled, LoadError> {
-    let Changes { sets, variables, adjustments } = changes;
-    let read_file =
-        |path: &str, bytes_max| files::read_local(directory, path, bytes_max).map_err(Into::into);
+    let Changes { sets, variables, files: generated, adjustments } = changes;
+    let read_file = |path: &str, bytes_max| match generated.iter().find(|(known, _)| known == path)
+    {
+        Some((_, bytes)) => Ok(bytes.clone()),
+        None => files::read_local(directory, path, bytes_max).map_err(Into::into),
+    };
     // A test that is generated from a URL reads the credentials of that URL through a variable, so
     // that they become a secret.
     let environment = &|name: &str| match variables.iter().rfind(|(known, _)| known == name) {

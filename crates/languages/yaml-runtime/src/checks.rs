@@ -6,7 +6,7 @@ use std::time::Instant;
 use hyperscale_engine::{InFlight, Position, Run, Vu, own_limit_of};
 use hyperscale_expr::{CompiledCapture, EvalError, Evaluate as _, ResponseFields};
 use hyperscale_metrics::OwnLimit;
-use hyperscale_model::{Outcome, SplitMix};
+use hyperscale_model::{BlobHash, Outcome, SplitMix};
 use hyperscale_plan::expr::{Expr, Value, Var};
 use hyperscale_plan::{Capture, CaptureFrom, CaptureIndex, Check};
 use hyperscale_protocol::{Notes, ResponseView};
@@ -39,6 +39,10 @@ impl Findings {
     /// Evaluates and counts a check. A check with `warn` does not fail its request. `notes` is
     /// present if a transcript shows the requests.
     fn run_check(&mut self, check: &Check, mut scope: VuScope<'_>, notes: Option<&mut Notes>) {
+        if let Some(contract) = &check.contract {
+            return self.run_schema_check(check, contract, &scope, notes);
+        }
+
         let run = scope.run;
         let result = check.condition.is_true(&mut scope);
         let passed = matches!(result, Ok(true));
@@ -47,8 +51,7 @@ impl Findings {
             return;
         }
 
-        let name = run.plan().checks.get(check.check.get());
-        let name = name.map_or("?", |check| check.name.as_str());
+        let name = check_name(run, check);
         self.message = match result.map(|_| check.condition.describe_actual_value(&mut scope)) {
             Ok(Some(found)) => format!("check failed: {name}, found {found}"),
             Ok(None) => format!("check failed: {name}"),
@@ -56,6 +59,34 @@ impl Findings {
         };
         self.cause = Some(format!("check failed: {name}"));
         self.includes_status = compares_status(&check.condition);
+        self.has_failed_check = true;
+    }
+
+    #[inline(never)]
+    fn run_schema_check(
+        &mut self,
+        check: &Check,
+        contract: &BlobHash,
+        scope: &VuScope<'_>,
+        notes: Option<&mut Notes>,
+    ) {
+        let Some(view) = scope.response else { return };
+        let content_type = view.header("content-type").unwrap_or_default();
+        let validator = &scope.program.validators[contract];
+        let result = view.text().map(|body| validator.validate(view.status(), &content_type, body));
+
+        scope.run.count_check(notes, check.check, matches!(result, Ok(Ok(()))));
+        let (summary, details) = match result {
+            Ok(Ok(())) => return,
+            _ if check.warn => return,
+            Ok(Err(mismatch)) => (mismatch.summary(), mismatch.to_string()),
+            Err(error) => ("the body cannot be read".to_owned(), error.to_string()),
+        };
+
+        let name = check_name(scope.run, check);
+        self.message = format!("check failed: {name}: {details}");
+        self.cause = Some(format!("check failed: {name}: {summary}"));
+        self.includes_status = false;
         self.has_failed_check = true;
     }
 
@@ -274,6 +305,10 @@ fn compares_status(condition: &Expr) -> bool {
         Expr::Binary(_, left, _) | Expr::InRange(left, ..) => **left == Expr::Var(Var::Status),
         _ => false,
     }
+}
+
+fn check_name<'a>(run: &'a Run, check: &Check) -> &'a str {
+    run.plan().checks.get(check.check.get()).map_or("?", |check| &check.name)
 }
 
 fn capture_name<'a>(run: &'a Run, capture: &Capture) -> &'a str {

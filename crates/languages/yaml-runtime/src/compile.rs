@@ -2,12 +2,14 @@
 //! and captures are compiled.
 
 use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
 
 use hyperscale_engine::{Run, flow_series};
 use hyperscale_expr::CompiledCapture;
 use hyperscale_metrics::{Exchange, FlowMetric, SeriesIndex, SeriesKey, Tags};
+use hyperscale_model::BlobHash;
 use hyperscale_plan::expr::Expr;
 use hyperscale_plan::{
     Action, Choice, LocalIndex, MetricIndex, OnMax, Plan, RequestStep, SavedFormat, ScriptStep,
@@ -18,6 +20,7 @@ use hyperscale_protocol_http::{
     HttpCall, OAuth2, PageCall, PlannedCall, RequestOptions, metrics_of,
 };
 use hyperscale_runtime_support::{ScriptFunction, ScriptLanguage, ScriptLoader, SharedScriptState};
+use hyperscale_schema::Validator;
 
 use crate::error::{CompileError, DataError};
 use crate::partial_setup;
@@ -82,6 +85,7 @@ pub(crate) fn compile_workflow(
         steps,
         teardown,
         finally,
+        validators: compile_contracts(run)?,
         // This says which rows of the data files belong to which VU. If each datacenter runs the
         // whole load, they take rows in turn, and the two slices give this datacenter's position.
         vu_rows: VuRows::of(plan, work.workflow(), (&work.slice, &work.rows.slice)),
@@ -96,6 +100,23 @@ pub(crate) fn compile_workflow(
         throttled: RefCell::default(),
         warnings: RefCell::default(),
     })
+}
+
+fn compile_contracts(run: &Run) -> Result<BTreeMap<BlobHash, Validator>, CompileError> {
+    let mut hashes = BTreeSet::new();
+    walk::steps(run.workflow(), &mut |step| {
+        if let Action::Request(request) = &step.action {
+            hashes.extend(request.checks.iter().filter_map(|check| check.contract));
+        }
+    });
+
+    let mut validators = BTreeMap::new();
+    for hash in hashes {
+        let blob = run.work.blobs.get(&hash).ok_or(CompileError::MissingSchema)?;
+        let contract = serde_json::from_slice(blob).map_err(CompileError::MalformedSchema)?;
+        validators.insert(hash, Validator::new(&contract)?);
+    }
+    Ok(validators)
 }
 
 /// The browser-like state that a workflow's VUs need: the last page, OAuth tokens, an HTTP cache.

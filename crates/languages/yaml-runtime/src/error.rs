@@ -18,6 +18,12 @@ pub(crate) enum CompileError {
     UnknownMetric,
     #[error("unknown step for tokens")]
     UnknownTokenStep,
+    #[error("the schema of a check is missing on this worker")]
+    MissingSchema,
+    #[error("the schema of a check is malformed: {0}")]
+    MalformedSchema(serde_json::Error),
+    #[error("the schema of a check cannot be used: {0}")]
+    Schema(#[from] hyperscale_schema::SchemaError),
     #[error(transparent)]
     Script(RuntimeError),
     /// A request or one of its captures cannot be prepared.

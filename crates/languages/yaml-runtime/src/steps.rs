@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use hyperscale_expr::CompiledCapture;
 use hyperscale_metrics::SeriesIndex;
-use hyperscale_model::SplitMix;
+use hyperscale_model::{BlobHash, SplitMix};
 use hyperscale_plan::expr::{Expr, Template};
 use hyperscale_plan::{
     LocalIndex, OnError, Pause, RequestStep, Retry, SaveStep, SavedFormat, StepIndex, StopScope,
@@ -17,6 +17,7 @@ use hyperscale_plan::{
 use hyperscale_protocol::Keep;
 use hyperscale_protocol_http::{Caching, ClientRules, OAuth2, PlannedCall};
 use hyperscale_runtime_support::ScriptFunction;
+use hyperscale_schema::Validator;
 
 use crate::rows::{LastRows, Rows};
 use crate::sequences::Sequences;
@@ -31,6 +32,8 @@ pub(crate) struct CompiledWorkflow {
     pub(crate) finally: Vec<Op>,
     /// Whether iterations have requests.
     pub(crate) has_requests: bool,
+    /// The schemas of checks, by the hashes of their contracts.
+    pub(crate) validators: BTreeMap<BlobHash, Validator>,
     /// The rows that belong to VUs.
     pub(crate) vu_rows: VuRows,
     pub(crate) rows: Arc<Rows>,

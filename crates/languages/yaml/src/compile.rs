@@ -25,6 +25,7 @@ mod captures;
 mod certificates;
 mod checks;
 mod chosen_file;
+mod chosen_name;
 mod condition;
 mod control_flow;
 mod data;
@@ -61,6 +62,7 @@ mod request;
 mod retry;
 mod run;
 mod save;
+mod schema;
 mod script;
 mod secrets;
 mod selection;
@@ -306,6 +308,7 @@ struct Compiler<'n> {
     check_indexes: BTreeMap<(StepIndex, String), CheckIndex>,
     /// Scripts by path.
     known_scripts: BTreeMap<String, script::KnownScript>,
+    known_schemas: schema::KnownSchemas,
     /// The columns of each file that a step saves to.
     saved_files: BTreeMap<String, Vec<String>>,
     /// Number of steps so far, with blocks expanded.
@@ -372,6 +375,7 @@ impl<'n> Compiler<'n> {
             step_indexes: BTreeMap::new(),
             check_indexes: BTreeMap::new(),
             known_scripts: BTreeMap::new(),
+            known_schemas: schema::KnownSchemas::default(),
             saved_files: BTreeMap::new(),
             step_count: 0,
             blob_bytes: 0,

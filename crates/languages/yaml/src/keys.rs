@@ -33,7 +33,7 @@ use hyperscale_protocol::spec::{Key, Section};
 pub(crate) use auth::AUTH;
 pub(crate) use lifecycle::LIFECYCLE;
 pub(crate) use load::{EXECUTORS, Executor, LOAD};
-pub(crate) use response::CAPTURE;
+pub(crate) use response::{CAPTURE, CHECK};
 pub(crate) use sharing::INCLUDE;
 pub(crate) use steps::{BODIES, METHODS, RENDEZVOUS, STEP};
 pub(crate) use top_level::TEST;

@@ -298,14 +298,14 @@ impl Protocol for Browser {
         }
     }
 
-    fn prepare(keys: &Value, _files: &Files) -> Result<Call, PrepareError> {
+    fn prepare(keys: &Value, files: &Files) -> Result<Call, PrepareError> {
         // The keys `owner`, `operation` and `begin` come from `k6/browser`, not from test files.
         match (keys["owner"].as_u64(), keys.get("operation")) {
             (Some(visit), Some(operation)) => {
                 Ok(Call::Operation { visit, operation: operation.clone() })
             }
             _ if Keys(keys).flag_or_false("begin") => Ok(Call::Begin),
-            _ => Ok(Call::Step(actions::Step::read(keys)?)),
+            _ => Ok(Call::Step(actions::Step::read(keys, files)?)),
         }
     }
 

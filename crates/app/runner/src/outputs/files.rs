@@ -15,7 +15,7 @@ use hyperscale_system::files::{
     follow_links, is_device, is_reader_gone, rename,
 };
 
-pub use self::parsing::{check_requests, parse, parse_for_test, without_baseline};
+pub use self::parsing::{check_requests, parse, parse_for_test, with_kind, without_baseline};
 use crate::exit::{Exit, Failure};
 use crate::frontend::report;
 use crate::outputs::dashboard::Page;

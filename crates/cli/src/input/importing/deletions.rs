@@ -98,7 +98,7 @@ impl HttpStep<'_> {
 
     /// Forms cannot send `DELETE`, so frameworks also take the method from a field or a header.
     fn has_delete_method(&self) -> bool {
-        let HttpCall { method, url, headers, query, body, .. } = &self.call;
+        let HttpCall { method, method_from, url, headers, query, body, .. } = &self.call;
         let form = if let Body::Form(fields) = body { &fields[..] } else { &[] };
         let raw_body = if let Body::Text(text) = body { text_of(text) } else { String::new() };
 
@@ -108,7 +108,9 @@ impl HttpStep<'_> {
             .chain(form)
             .map(|(name, value)| format!("{name}={}", text_of(value)));
         let mut texts = fields.chain([text_of(url), raw_body]).map(|text| text.to_lowercase());
-        method.eq_ignore_ascii_case("DELETE")
+        // A method that comes from data can be any method.
+        method_from.is_some()
+            || method.eq_ignore_ascii_case("DELETE")
             || texts.any(|text| {
                 text.contains("method=delete") || text.contains("method-override=delete")
             })

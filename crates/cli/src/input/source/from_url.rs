@@ -1,7 +1,10 @@
-//! Generates and compiles the test for `hyperscale run URL`, which repeats a single request.
+//! Generates and compiles the test for `hyperscale run URL`, which repeats a single request, and the
+//! one for a file of URLs, which sends them in turn.
 
 use std::path::Path;
 
+use hyperscale_import::UrlList;
+use hyperscale_plan::limits::DATA_BYTES_MAX;
 use hyperscale_plan::redact_credentials;
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_yaml::{Compiled, Diagnostic, Diagnostics, Severity};
@@ -14,20 +17,92 @@ use super::test_file::{AUTH_VARIABLE, TestFile};
 use crate::flags::load::LoadArgs;
 use crate::input::basic_auth::AuthenticatedUrl;
 
+/// The name of the table that is generated from a file of URLs.
+const URL_TABLE: &str = "list of URLs";
+
 /// Generates a test with one request from a URL and flags, and compiles it.
 pub(super) fn compile_url(source: &str, args: &LoadArgs) -> Result<Compiled, Failure> {
     let authenticated =
         AuthenticatedUrl::of(source, args.auth.as_deref()).map_err(Failure::invalid)?;
     let source = authenticated.url.as_str();
 
-    let mut test = generate_test(source, args)?;
-    if authenticated.token.is_some() {
+    let test = generate_test(source, args)?;
+    compile_generated(test, source, authenticated.token, Vec::new(), args)
+}
+
+/// Whether a file is meant as a list of URLs, even if some of its lines are invalid.
+pub(super) fn is_url_list(source: &str, file: &TestFile) -> bool {
+    let text = hyperscale_charset::decode_or_guess(&file.text).map(|text| text.with_line_feeds());
+    // The text may have been cut off within a character.
+    let text = text.unwrap_or_else(|_| String::from_utf8_lossy(&file.text));
+    UrlList::recognizes(&text)
+        || (source.ends_with(".txt") && !text.contains(": ") && !text.contains('{'))
+}
+
+/// Generates a test whose iterations send the URLs of a file in turn, and compiles it.
+pub(super) fn compile_url_list(
+    source: &str,
+    file: &TestFile,
+    args: &LoadArgs,
+) -> Result<Compiled, Failure> {
+    if args.environment.is_some() || !args.adjust.env_files.is_empty() {
+        return Err(Failure::invalid(
+            "--environment and --env-file are for test files, not for URLs",
+        ));
+    }
+    let invalid = |error: &dyn std::error::Error| Failure::caused(Exit::Invalid, source, error);
+    let bytes = file.read_whole(source, DATA_BYTES_MAX)?;
+    let text = hyperscale_charset::decode_or_guess(&bytes).map_err(|error| invalid(&error))?;
+    let list = UrlList::parse(&text.with_line_feeds()).map_err(|error| invalid(&error))?;
+
+    let mut step = json!({ "name": "${urls.name}", "http": { "method": "${urls.method}", "url": "${urls.url}" } });
+    if let Some(body) = &args.body {
+        add_body(&mut step, body, &args.headers)?;
+    }
+    let mut test = settings_from_flags(TestKind::Url, args)?;
+    test["name"] = json!(
+        Path::new(source)
+            .file_stem()
+            .filter(|_| source != "-")
+            .map_or("urls".into(), |stem| stem.to_string_lossy())
+    );
+    test["data"] = json!({ "urls": { "csv": URL_TABLE, "delimiter": "," } });
+    test["workflows"] = json!({ "main": { "load": load_for_url(args)?, "steps": [step] } });
+    match &list.target {
+        Some(target) => test["target"] = json!(target),
+        None if args.sets.iter().any(|set| set.starts_with("target=")) => {}
+        None => {
+            return Err(Failure::invalid(format!("{source} has only paths; add --set target=URL")));
+        }
+    }
+
+    if args.auth.is_some() && list.origins().len() > 1 {
+        let message =
+            format!("--auth would send its password to all the hosts of {source}; split the file");
+        return Err(Failure::invalid(message));
+    }
+    let token =
+        AuthenticatedUrl::of("http://host", args.auth.as_deref()).map_err(Failure::invalid)?.token;
+    let table = (URL_TABLE.to_owned(), list.to_table(&method_of(args)).into_bytes());
+    compile_generated(test, source, token, vec![table], args)
+}
+
+/// `auth_token` has the credentials for basic authentication, and `files` the generated data.
+fn compile_generated(
+    mut test: Value,
+    source: &str,
+    auth_token: Option<String>,
+    files: Vec<(String, Vec<u8>)>,
+    args: &LoadArgs,
+) -> Result<Compiled, Failure> {
+    if auth_token.is_some() {
         add_basic_auth(&mut test)?;
     }
 
     // JSON is valid YAML, so the usual compiler can read it.
     let mut file = TestFile::of_text(&test.to_string(), source, Path::new("."));
-    file.auth_token = authenticated.token;
+    file.auth_token = auth_token;
+    file.generated_files = files;
     let mut compiled = file.compile_with(&args.overrides(), args, flag_errors)?;
 
     hide_generated_file(&mut compiled, source);
@@ -53,10 +128,15 @@ fn generate_test(source: &str, args: &LoadArgs) -> Result<Value, Failure> {
     Ok(test)
 }
 
-/// Builds the only step of the test. As in curl, a body makes `POST` the default method.
-fn request_step(url: &str, url_path: &str, args: &LoadArgs) -> Result<Value, Failure> {
+/// As in curl, a body makes `POST` the default method.
+fn method_of(args: &LoadArgs) -> String {
     let default_method = if args.body.is_some() { "POST" } else { "GET" };
-    let method = args.method.as_deref().unwrap_or(default_method).to_ascii_uppercase();
+    args.method.as_deref().unwrap_or(default_method).to_ascii_uppercase()
+}
+
+/// Builds the only step of the test.
+fn request_step(url: &str, url_path: &str, args: &LoadArgs) -> Result<Value, Failure> {
+    let method = method_of(args);
     let mut step = json!({ "http": { "method": method, "url": url } });
 
     // The name omits the host, which is in the test's name. A URL with placeholders keeps the

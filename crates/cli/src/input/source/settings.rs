@@ -2,7 +2,7 @@
 //! the flags that only k6 scripts support.
 
 use hyperscale_runner::exit::Failure;
-use hyperscale_system::shell::{DISCARD_OUTPUT, SET_VARIABLE};
+use hyperscale_system::shell::DISCARD_OUTPUT;
 use serde_json::{Value, json};
 
 use crate::flags::load::{LoadArgs, ScriptArgs, ScriptOptionArgs};
@@ -178,14 +178,13 @@ fn refuse_script_flags(kind: TestKind, script: &ScriptArgs) -> Result<(), Failur
     const BLOCK: &str = "a test reaches only the hosts in its URLs";
     const BATCH: &str = "in a test file, `parallel` sends requests at the same time";
 
-    let use_variable = format!(
-        "set an environment variable: `{SET_VARIABLE} hyperscale run …`, or choose with --environment"
-    );
-
     // Each row has a flag, whether it is given, and what to do instead.
-    // A locustfile accepts `--env`, because `load_locustfile` passes those variables to Locust.
     let script_flags = [
-        ("--env", !env.is_empty() && kind != TestKind::Locustfile, use_variable.as_str()),
+        (
+            "--env",
+            !env.is_empty() && kind == TestKind::Url,
+            "write the value into the URL or a header",
+        ),
         ("--like-k6", behavior.like_k6, "a test file has only one behavior"),
         ("--not-secret", !behavior.not_secret.is_empty(), "a test file declares its `secrets`"),
         ("--no-setup", *no_setup, "for a test file, use --set 'setup=[]'"),

@@ -48,6 +48,8 @@ pub(crate) struct TestFile {
     directory: PathBuf,
     /// The value of [`AUTH_VARIABLE`], for a test that is generated from a URL.
     pub(super) auth_token: Option<String>,
+    /// The data files of a generated test, with their paths.
+    pub(super) generated_files: Vec<(String, Vec<u8>)>,
 }
 
 impl TestFile {
@@ -57,6 +59,7 @@ impl TestFile {
             text: text.into(),
             directory: directory.to_owned(),
             auth_token: None,
+            generated_files: Vec::new(),
         }
     }
 
@@ -83,7 +86,31 @@ impl TestFile {
             let message = format!("cannot read the test file {name}: {error}{hint}");
             Failure::invalid(message)
         })?;
-        Ok(Self { name: name.to_owned(), text, directory: directory.to_owned(), auth_token: None })
+        Ok(Self { text, ..Self::of_text("", name, directory) })
+    }
+
+    /// Returns all of a file that may be larger than a test file can be.
+    pub(super) fn read_whole(&self, source: &str, bytes_max: usize) -> Result<Vec<u8>, Failure> {
+        if (self.text.len() as u64) < FILE_BYTES_READ {
+            return Ok(self.text.clone());
+        }
+
+        // A pipe cannot be read again.
+        let path = Path::new(source);
+        if source == "-" || !path.is_file() {
+            let limit = FILE_BYTES_READ >> 20;
+            return Err(Failure::invalid(format!(
+                "{} has more than {limit} MiB; save it in a file",
+                self.name
+            )));
+        }
+        if path.metadata().is_ok_and(|metadata| metadata.len() > bytes_max as u64) {
+            return Err(Failure::invalid(format!(
+                "{source} has more than {} MiB",
+                bytes_max >> 20
+            )));
+        }
+        std::fs::read(path).map_err(|error| Failure::cannot_read(path, &error))
     }
 
     /// Returns whether the file is a test, a library for other tests, or YAML of another tool.
@@ -110,6 +137,7 @@ impl TestFile {
         let changes = Changes {
             sets: &sets,
             variables: &variables,
+            files: &self.generated_files,
             adjustments: Adjustments {
                 thresholds: &thresholds,
                 replaces_thresholds: args.smoke,

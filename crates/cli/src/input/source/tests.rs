@@ -166,13 +166,15 @@ fn flags_of_k6_work_without_a_script_or_are_refused() {
         }
         assert!(!text.contains("0.01"), "the file's threshold: {text}");
     }
-    for flag in ["--summary-export=x.json", "--env=A=b", "--no-setup", "--batch=3", "--throw"] {
+    for flag in ["--summary-export=x.json", "--no-setup", "--batch=3", "--throw"] {
         let name = flag.split('=').next().unwrap();
         for error in [of_line(&format!("http://a/ {flag}")), compiled(&file, &[flag])] {
             let error = error.unwrap_err().to_string();
             assert!(error.contains(name) && error.contains("for k6 scripts"), "{error}");
         }
     }
+    let error = of_line("http://a/ --env=A=b").unwrap_err().to_string();
+    assert!(error.contains("--env is for k6 scripts"), "{error}");
     let error = of_line("http://a/ --stage 5s:2 --rate 5/s").unwrap_err().to_string();
     assert!(error.contains("--stage and --rate exclude each other"), "{error}");
 }

@@ -77,7 +77,7 @@ pub(super) fn surface(world: &World, binary: &Path, found: &mut BTreeSet<String>
     world.write("test.yaml", format!("target: http://{}{TEST}", target.address));
     let refusal = Process::start(world.of(binary).args(["run", "test.yaml", "--out", "x=y"]));
     let known = refusal.end(WITHIN).stderr;
-    let known: Vec<&str> = known.split([' ', ',', '=', ';', '`']).collect();
+    let known: Vec<&str> = known.split([' ', '\n', ',', '=', ';', '`']).collect();
     let outs = [
         ("json", "out.json".to_owned()),
         ("csv", "out.csv".to_owned()),

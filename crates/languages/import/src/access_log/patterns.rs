@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use hyperscale_model::SplitMix;
 
 use super::entry::LoggedRequest;
-use crate::names::is_id_segment;
+use crate::names::path_pattern;
 use crate::request::Request;
 
 /// Maximum number of patterns with a step of their own. All others share one step for each method.
@@ -26,11 +26,7 @@ pub(super) struct Pattern {
 
 impl Pattern {
     pub(super) fn of(request: &LoggedRequest) -> Self {
-        let path = request.target.split('?').next().unwrap_or_default();
-        let segments: Vec<&str> = (path.split('/'))
-            .map(|segment| if is_id_segment(segment) { ":id" } else { segment })
-            .collect();
-        Self { method: request.method.clone(), path: segments.join("/") }
+        Self { method: request.method.clone(), path: path_pattern(&request.target) }
     }
 
     /// Returns the pattern that takes this one's requests if it is too rare for its own step.

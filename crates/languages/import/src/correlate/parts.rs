@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::encoded::Encoded;
+use super::scripted::is_random_uuid;
 use super::value::{RequestValue, has_digit, is_link};
 use crate::expression::double_quoted;
 use crate::fields::Fields;
@@ -171,6 +172,15 @@ fn replace_token(token: &str, name: &str, tokens: Tokens, replace: Replace<'_>) 
     let may_be_issued = slot == Slot::Url || whole.is_distinctive() || is_number(token);
     if may_be_issued && let Some(expression) = replace(&whole) {
         return Text::placeholder(expression);
+    }
+
+    // A generated ID in a path may have an extension, as the events of a calendar do.
+    if slot == Slot::Url
+        && let Some((stem, extension)) = token.split_once('.')
+        && is_random_uuid(stem)
+        && let Some(expression) = replace(&RequestValue { value: stem.to_owned(), ..whole.clone() })
+    {
+        return Text::placeholder(expression).and(".").and(extension);
     }
 
     let has_pieces = token.contains(|c: char| !c.is_ascii_alphanumeric()) && !whole.is_encoded;

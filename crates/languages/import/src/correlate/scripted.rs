@@ -1,5 +1,7 @@
 //! Resolves the values that a script has built or made up, which no response has as a whole.
 
+use std::collections::BTreeSet;
+
 use hyperscale_plan::CaptureFrom;
 
 use super::captures::Replacement;
@@ -14,6 +16,8 @@ use crate::text::Slot;
 
 /// More variables would use up those that captures need.
 const NEW_IDS_MAX: usize = 50;
+/// The number of different characters, with the dash, that practically every random UUID has.
+const UUID_CHARACTERS_MIN: usize = 6;
 
 impl Correlator<'_, '_> {
     /// Rebuilds a Base64 value that has a credential or a captured value among its parts.
@@ -124,7 +128,11 @@ impl Correlator<'_, '_> {
         let exchange = &self.exchanges[request_index];
         let is_created = exchange.status() == 201;
         if sent.slot == Slot::Url {
-            return is_created && exchange.first_url().ends_with(&sent.value);
+            // The path may end with a slash or an extension, as for a calendar and its events.
+            let url = exchange.first_url();
+            let path = url.split('?').next().unwrap_or_default().trim_end_matches('/');
+            let last_segment = path.rsplit('/').next().unwrap_or_default();
+            return is_created && last_segment.starts_with(&sent.value);
         }
 
         let name = words(&sent.name).concat();
@@ -135,9 +143,10 @@ impl Correlator<'_, '_> {
     }
 }
 
-/// Whether a text is a UUID of version 4.
-fn is_random_uuid(text: &str) -> bool {
+/// Whether a text has the shape of a UUID. Pages make them up in many ways, and often ignore the bits
+/// for the version. One with few different digits, such as the nil UUID, is a constant.
+pub(super) fn is_random_uuid(text: &str) -> bool {
     text.split('-').map(str::len).eq([8, 4, 4, 4, 12])
         && text.bytes().all(|byte| byte == b'-' || byte.is_ascii_hexdigit())
-        && text.split('-').nth(2).is_some_and(|group| group.starts_with('4'))
+        && text.bytes().collect::<BTreeSet<u8>>().len() >= UUID_CHARACTERS_MIN
 }

@@ -205,6 +205,7 @@ impl StepWriter {
             }
 
             Step::Plain { action, value } => Some(Mapping::of(action, value.clone())),
+            Step::Verbatim(keys) => Some(Mapping::default().with_all(keys)),
             Step::PauseFor { millis } => {
                 // `millis` is an expression, which the test evaluates when it runs.
                 Some(Mapping::of("pause", Yaml::Text(format!("${{{millis}}}ms"))))

@@ -1,5 +1,6 @@
 //! Reconstructs the user's actions and think times from the timing of recorded requests.
 
+use crate::Options;
 use crate::recording::exchange::Exchange;
 use crate::step::Step;
 use crate::yaml::Yaml;
@@ -13,7 +14,11 @@ const LONG_PAUSE_MS: u64 = 3_000;
 
 /// Puts the steps into groups, and inserts pauses where the browser was idle. A new group begins
 /// with each page and after each pause. `exchanges` has the recorded exchange of each step.
-pub(super) fn group_by_user_action(exchanges: &[Exchange<'_>], steps: Vec<Step>) -> Vec<Step> {
+pub(super) fn group_by_user_action(
+    exchanges: &[Exchange<'_>],
+    steps: Vec<Step>,
+    options: &Options<'_>,
+) -> Vec<Step> {
     let mut grouped = Vec::new();
     let mut action = Vec::new();
     // Requests overlap, so the browser is idle only once all earlier ones have ended.
@@ -26,7 +31,7 @@ pub(super) fn group_by_user_action(exchanges: &[Exchange<'_>], steps: Vec<Step>)
             grouped.extend(into_group(std::mem::take(&mut action)));
         }
         if is_pause {
-            grouped.push(pause(idle_ms));
+            grouped.push(pause(idle_ms, options));
         }
 
         action.push(step);
@@ -59,8 +64,15 @@ fn into_group(mut steps: Vec<Step>) -> Option<Step> {
     Some(Step::Group { name, steps })
 }
 
-fn pause(idle_ms: u64) -> Step {
+fn pause(idle_ms: u64, options: &Options<'_>) -> Step {
     let unit_ms = if idle_ms < LONG_PAUSE_MS { 100 } else { 1_000 };
     let rounded_ms = (idle_ms.min(PAUSE_MS_MAX) + unit_ms / 2) / unit_ms * unit_ms;
-    Step::Plain { action: "pause", value: Yaml::millis(rounded_ms) }
+
+    // The mean of the range is the recorded time, so a VU sends as much load as the user did.
+    let value = if options.varies_pauses {
+        Yaml::millis_range(rounded_ms / 2, rounded_ms * 3 / 2)
+    } else {
+        Yaml::millis(rounded_ms)
+    };
+    Step::Plain { action: "pause", value }
 }

@@ -41,6 +41,8 @@ fn import_plan(plan: &str, file: Option<&[u8]>) -> Imported {
         has_resources: false,
         deletes_collections: false,
         recognizes_forms: true,
+        varies_pauses: true,
+        logs_in_once: false,
         replay: None,
         environment: None,
         accounts: None,

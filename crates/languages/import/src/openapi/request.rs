@@ -16,7 +16,7 @@ use crate::text::Text;
 enum ParameterError {
     #[error(transparent)]
     Header(#[from] HeaderError),
-    #[error("a parameter is described in another file, and is left out")]
+    #[error("a parameter is left out, because its `$ref` is not resolved")]
     Unresolved,
 }
 
@@ -101,7 +101,7 @@ impl Reader<'_, '_, '_> {
         let mut form = Map::new();
 
         for &parameter in &operation.parameters {
-            // A parameter from another file is `null`. It may be required, so it is reported.
+            // A parameter whose `$ref` is not resolved is `null`. It may be required, so it is reported.
             if !is_sent(parameter) && !parameter.is_null() {
                 continue;
             }

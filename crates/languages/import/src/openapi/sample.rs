@@ -54,7 +54,7 @@ impl<'d> Generator<'d> {
     /// Returns an example for a schema. `name` is its property or parameter, which hints at what a
     /// string should look like.
     fn value(&mut self, definition: &'d Value, name: &str, depth: usize) -> Value {
-        // This follows `$ref`, and gives `null` for a reference to another file or to nothing.
+        // This follows `$ref`, and gives `null` for a reference that is not resolved.
         let schema = self.spec.resolve(definition);
         self.visits += 1;
         if depth > DEPTH_MAX || self.visits > VISITS_MAX || !schema.is_object() {

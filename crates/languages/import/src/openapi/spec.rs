@@ -28,7 +28,7 @@ impl<'d> Spec<'d> {
         self.root.get("openapi").is_some()
     }
 
-    /// Follows `$ref`. Returns `null` for a reference to another file, or to nothing.
+    /// Follows `$ref`. Returns `null` for a reference that is not resolved.
     pub(super) fn resolve(self, mut value: &'d Value) -> &'d Value {
         for _ in 0..REFERENCES_MAX {
             let Some(reference) = value["$ref"].as_str() else { break };

@@ -13,6 +13,7 @@ mod recorder;
 mod recordings;
 mod scripted;
 mod values;
+mod workloads;
 
 use hyperscale_import::{ImportError, Imported, Options, import};
 use hyperscale_yaml::{CallerError, CompileOptions, ScriptCode, compile};
@@ -32,6 +33,8 @@ const OPTIONS: Options<'_> = Options {
     has_resources: false,
     deletes_collections: false,
     recognizes_forms: true,
+    varies_pauses: true,
+    logs_in_once: false,
     replay: None,
     environment: None,
     accounts: None,
@@ -84,7 +87,8 @@ fn check(input: &str, has: &[&str], lacks: &[&str]) -> Imported {
 #[test]
 fn values_of_a_recording_become_captures_and_its_password_a_secret() {
     let typed = r#"note: '"$" + "{x}"'"#; // The user typed `${x}`, which must stay text.
-    let has = ["pause: 4s", "$.token", "$.cart.id", "--host ads.test keeps it (1 request)", typed];
+    let has =
+        ["pause: 2s..6s", "$.token", "$.cart.id", "--host ads.test keeps it (1 request)", typed];
 
     let found = check(HAR, &has, &["Kq81", "Zt93", "4711", "hunter22"]);
 

@@ -83,7 +83,7 @@ fn a_typed_field_becomes_a_variable_wherever_it_recurs() {
 fn only_new_free_text_of_a_script_is_typed_and_the_advised_edit_compiles() {
     let body = r#"{"note":"Buy milk","list":"Home & garden","action":"add"}"#;
     let recording = har(&[get("/", "<p>Home &amp; garden"), post("/api", body)]);
-    let advice = r#"note: '"Text " + string(vu.id)'"#;
+    let advice = r#"note: '"Text " + uuid()'"#;
 
     let mut found = check(&recording, &["${note}", advice], &["${list", "${action"]);
     found.text = found.text.replace(r#"note: '"Buy milk"'"#, advice);

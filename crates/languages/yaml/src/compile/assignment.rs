@@ -10,7 +10,7 @@ use super::fields::{Fields, items};
 use super::locals::is_field_path;
 use crate::consts::expr_error;
 use crate::diagnostics::Draft;
-use crate::yaml::Node;
+use crate::yaml::{Kind, Node};
 
 const PATH_FORMS: &str = "capture or set a variable first, then change its fields as in \
                           `doc.title`, `doc.items[0].id` or `doc[\"first-name\"]`";
@@ -21,6 +21,13 @@ impl Compiler<'_> {
             return self.field_assignment(key, node);
         }
 
+        if !matches!(node.kind, Kind::Scalar(_)) {
+            let message =
+                "the values of `set` are expressions, so a list or a mapping needs quotes";
+            let note = r#"write `'[]'`, `'[1, 2]'`, or `'{"size": 1}'`"#;
+            self.collector
+                .push_once(Draft::error(node.span, message).note(note).link("expressions"));
+        }
         let value = self.expression(node);
         let local = self.assigned_variable(key)?;
         let unit = self.typed_duration_unit(value.as_ref()?);

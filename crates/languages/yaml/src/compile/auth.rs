@@ -94,14 +94,14 @@ impl<'n> Compiler<'n> {
         let password_node = fields.get("password")?;
         let password = self.template(password_node)?;
         if literal_text(password_node).is_some() {
-            self.warn_of_literal_secret(password_node.span, "the password");
+            self.warn_of_literal_secret(password_node, "the password");
         }
         Some((user?, password))
     }
 
     fn bearer_auth(&mut self, token: &Node) -> Option<Auth> {
         if literal_text(token).is_some() {
-            self.warn_of_literal_secret(token.span, "the token");
+            self.warn_of_literal_secret(token, "the token");
         }
         self.template(token).map(Auth::Bearer)
     }
@@ -110,7 +110,7 @@ impl<'n> Compiler<'n> {
         for (name, _, node) in Fields::of(aws).iter() {
             let is_secret = ["secret_access_key", "session_token"].contains(&name);
             if is_secret && literal_text(node).is_some() {
-                self.warn_of_literal_secret(node.span, &format!("`{name}`"));
+                self.warn_of_literal_secret(node, &format!("`{name}`"));
                 self.mask_in_source(node, "***".to_owned());
             }
         }

@@ -56,7 +56,7 @@ impl<'n> Compiler<'n> {
         }
 
         // A step without an index has an error, so any index will do to validate its checks.
-        let checks = self.checks(index.unwrap_or(StepIndex(0)), step.fields.get("check"));
+        let checks = self.checks(index.unwrap_or(StepIndex(0)), step.fields.get("check"), None);
         // The credentials come before the captures, so that a login in the test's setup does not
         // inherit credentials that need the token which it is about to capture.
         if let Some(auth) = self.protocol_auth(spec, step, context) {
@@ -121,6 +121,20 @@ impl<'n> Compiler<'n> {
             let path = Node::text(&path, url.span);
             let file = self.attach_files("url_files", &path, &mut keys.files)?;
             keys.values.push(("url_files".to_owned(), file));
+        }
+
+        // The actions of a browser name their files within a list.
+        if spec.key.name == "browser" {
+            let actions = written.get("do").map(items_or_one).unwrap_or_default();
+            let uploads =
+                actions.iter().flat_map(|action| Fields::of(action).below("upload").iter());
+            let paths: Vec<Node> =
+                uploads.flat_map(|(.., paths)| items_or_one(paths)).cloned().collect();
+            if !paths.is_empty() {
+                let list = Node { kind: yaml::Kind::List(paths), span: step.value.span };
+                let files = self.attach_files("attachments", &list, &mut keys.files)?;
+                keys.values.push(("attachments".to_owned(), files));
+            }
         }
 
         // `sends_on_streams` is set if any gRPC step of the test has `send`.

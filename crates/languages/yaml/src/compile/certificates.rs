@@ -126,7 +126,7 @@ impl Compiler<'_> {
     fn key_password(&mut self, node: &Node) -> Option<String> {
         if let Some(password) = literal_text(node) {
             if !password.is_empty() {
-                self.warn_of_literal_secret(node.span, "the password");
+                self.warn_of_literal_secret(node, "the password");
                 self.mask_in_source(node, "***".to_owned());
             }
             return Some(password.to_owned());

@@ -4,7 +4,9 @@
 //! workers beside the plan.
 
 mod json;
+mod lines;
 mod order;
+mod rendering;
 mod table;
 mod usage;
 
@@ -24,15 +26,15 @@ use crate::diagnostics::Draft;
 use crate::yaml::Node;
 
 /// The keys that supply the rows. A source has exactly one of them.
-const FORMATS: &[&str] = &["csv", "xlsx", "json", "jsonl", "values"];
+const FORMATS: &[&str] = &["csv", "xlsx", "json", "jsonl", "lines", "values"];
 /// Each option that only some formats have, with those formats.
 const OPTIONS: [(&str, &[&str]); 7] = [
     ("columns", &["csv", "xlsx"]),
-    ("skip", &["csv", "xlsx"]),
-    ("trim", &["csv", "xlsx"]),
+    ("skip", &["csv", "xlsx", "lines"]),
+    ("trim", &["csv", "xlsx", "lines"]),
     ("delimiter", &["csv"]),
     ("sheet", &["xlsx", "csv"]),
-    ("encoding", &["csv", "json", "jsonl"]),
+    ("encoding", &["csv", "json", "jsonl", "lines"]),
     ("at", &["json"]),
 ];
 
@@ -224,7 +226,7 @@ impl<'n> Compiler<'n> {
             [] => {
                 let name = key.as_text().unwrap_or_default();
                 Draft::error(key.span, format!("the data source `{name}` has no rows"))
-                    .note("specify one of `csv`, `xlsx`, `json`, `jsonl` and `values`")
+                    .note("specify one of `csv`, `xlsx`, `json`, `jsonl`, `lines` and `values`")
             }
             [first, second, ..] => {
                 let (key, _) = fields.entry(second)?;
@@ -254,6 +256,7 @@ impl<'n> Compiler<'n> {
         let rows = match format {
             "json" => self.json(&bytes, file),
             "jsonl" => self.json_lines(&bytes, file),
+            "lines" => self.lines(&bytes, file),
             _ => self.table(bytes, file),
         };
         self.ok_or_report(rows.map_err(|draft| draft.link("data")))

@@ -48,7 +48,7 @@ impl Compiler<'_> {
         let condition = self.ok_or_report(condition.map_err(|error| expr_error(key, error)))?;
 
         let check = self.register_check(index, "no GraphQL errors".to_owned(), key.span)?;
-        Some(Check { check, condition, warn: false, runs_after_captures: false })
+        Some(Check { check, condition, contract: None, warn: false, runs_after_captures: false })
     }
 }
 

@@ -61,7 +61,7 @@ impl<'n> Compiler<'n> {
 
         let is_credential = CREDENTIAL_HEADERS.iter().any(|known| known.eq_ignore_ascii_case(name));
         if is_credential && literal_text(node).is_some() {
-            self.warn_of_literal_secret(node.span, &format!("the header `{name}`"));
+            self.warn_of_literal_secret(node, &format!("the header `{name}`"));
         }
         Some(template)
     }

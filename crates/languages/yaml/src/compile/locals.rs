@@ -82,7 +82,11 @@ impl<'n> Compiler<'n> {
     }
 
     fn declare_local(&mut self, key: &Node, names: &mut BTreeSet<String>) {
-        let Some(name) = self.valid_identifier(key, "a variable") else { return };
+        let Some(name) = self.valid_identifier(key, "a variable") else {
+            // The variable is declared anyway, so that its uses cause no follow-up errors.
+            names.extend(key.as_text().map(str::to_owned));
+            return;
+        };
         if self.data.iter().any(|source| source.name == name) {
             let message = format!("`{name}` is already the name of a data source");
             self.collector.push_once(Draft::error(key.span, message));

@@ -22,7 +22,7 @@ impl<'n> Compiler<'n> {
             if let Some(node) = fields.get(name)
                 && literal_text(node).is_some()
             {
-                self.warn_of_literal_secret(node.span, &format!("`{name}`"));
+                self.warn_of_literal_secret(node, &format!("`{name}`"));
             }
         }
 

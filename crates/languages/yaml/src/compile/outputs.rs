@@ -29,7 +29,7 @@ impl Compiler<'_> {
         };
 
         if value.as_text().is_some_and(|text| without_passwords(text) != text) {
-            self.warn_of_literal_secret(value.span, "the password in this address");
+            self.warn_of_literal_secret(value, "the password in this address");
         }
         let Some(destination) = self.text_with_secrets(value, |_, secret| secret.to_owned()) else {
             return;

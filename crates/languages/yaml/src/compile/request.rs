@@ -15,6 +15,7 @@ use super::expressions::fill_placeholders;
 use super::fields::Fields;
 use super::graphql::operation_name;
 use super::headers::add_content_type;
+use super::schema::Route;
 use super::step_context::{StepContext, WrittenStep};
 use crate::consts::Consts;
 use crate::diagnostics::Draft;
@@ -56,7 +57,11 @@ impl<'n> Compiler<'n> {
 
         // A step without an index has an error, so any index will do to validate its checks.
         let index_for_checks = index.unwrap_or(StepIndex(0));
-        let mut checks = self.checks(index_for_checks, fields.get("check"));
+        let route = line.url.as_ref().map(|url| Route {
+            method: fill_placeholders(&line.method, "{}"),
+            url: fill_placeholders(url, "{}"),
+        });
+        let mut checks = self.checks(index_for_checks, fields.get("check"), route.as_ref());
         // GraphQL reports errors with status 200, so a `graphql` body gets a check for them, unless
         // the step has its own.
         checks.extend(self.implied_graphql_check(index_for_checks, fields));

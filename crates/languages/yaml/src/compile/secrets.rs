@@ -3,7 +3,8 @@
 use super::Compiler;
 use super::fields::Fields;
 use crate::consts::Consts;
-use crate::diagnostics::{Draft, Span};
+use crate::diagnostics::Draft;
+use crate::suggestions::placeholder_in_braces;
 use crate::yaml::{FILE_BYTES_MAX, Node};
 
 /// How a secret without a value is reported.
@@ -81,14 +82,21 @@ impl Compiler<'_> {
             MissingSecret::IsWarning => {
                 Draft::warning(node.span, message).note("the test needs it to run")
             }
-            MissingSecret::IsError => Draft::error(node.span, message),
+            MissingSecret::IsError => Draft::error(node.span, message)
+                .note("if it is in a `.env` file, add `--env-file .env`"),
         };
         self.collector.push(draft.link("secrets"));
     }
 
-    pub(super) fn warn_of_literal_secret(&mut self, span: Span, what: &str) {
+    pub(super) fn warn_of_literal_secret(&mut self, node: &Node, what: &str) {
+        // The placeholder of another tool has its own warning.
+        let placeholder = node.as_text().and_then(placeholder_in_braces);
+        if placeholder.is_some_and(|found| found.written.starts_with("{{")) {
+            return;
+        }
+
         self.collector.push(
-            Draft::warning(span, format!("{what} looks like a secret in clear text"))
+            Draft::warning(node.span, format!("{what} looks like a secret in clear text"))
                 .masked()
                 .note("declare it under `secrets` and write `${secrets.NAME}` to mask it in all outputs")
                 .link("secrets"),

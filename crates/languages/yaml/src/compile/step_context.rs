@@ -38,6 +38,8 @@ pub(super) struct StepContext<'n> {
     pub(super) blocks: Vec<&'n str>,
     /// The longest timeout of the workflow's requests so far; zero before the first request.
     pub(super) longest_timeout: Duration,
+    /// Replaces the `name` of a request while it is compiled for one of the names in its data.
+    pub(super) chosen_name: Option<String>,
 }
 
 impl StepContext<'_> {
@@ -50,6 +52,7 @@ impl StepContext<'_> {
             tags,
             blocks: Vec::new(),
             longest_timeout: Duration::ZERO,
+            chosen_name: None,
         }
     }
 }
@@ -65,9 +68,10 @@ impl<'n> Compiler<'n> {
         context: &StepContext<'n>,
     ) -> Option<StepIndex> {
         let name_node = fields.get("name");
-        let name = match name_node {
-            Some(node) => self.read(Some(node), Consts::text)?,
-            None => default_name(self)?.chars().take(NAME_CHARS_MAX).collect(),
+        let name = match (name_node, &context.chosen_name) {
+            (Some(_), Some(chosen)) => chosen.clone(),
+            (Some(node), None) => self.read(Some(node), Consts::text)?,
+            (None, _) => default_name(self)?.chars().take(NAME_CHARS_MAX).collect(),
         };
 
         let span = name_node.unwrap_or(key).span;

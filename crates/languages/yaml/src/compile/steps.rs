@@ -60,7 +60,7 @@ impl<'n> Compiler<'n> {
     }
 
     /// Counts a step, and returns whether the test is still within its limit.
-    fn count_step(&mut self, node: &Node) -> bool {
+    pub(super) fn count_step(&mut self, node: &Node) -> bool {
         self.step_count += 1;
         // Only the first step above the limit is reported, however deep in blocks it is.
         if self.step_count == STEPS_MAX + 1 {
@@ -75,7 +75,12 @@ impl<'n> Compiler<'n> {
         self.refuse_misplaced_options(step);
 
         let when = step.fields.get("when").and_then(|node| self.condition(node));
-        let action = self.action(step, context)?;
+        let action = match step.fields.get("name") {
+            Some(name) if self.is_request(step.action) && self.is_runtime_value(name) => {
+                self.request_with_chosen_name(step, name, context)?
+            }
+            _ => self.action(step, context)?,
+        };
         let name = self.name_in_metrics(step, &action, context);
         Some(Step { when, name, action })
     }
@@ -145,7 +150,11 @@ impl<'n> Compiler<'n> {
 
     /// Compiles the action of a step. `step.action` is its name, `step.value` is what follows that
     /// name, and `step.fields` also has the options beside it. Returns `None` after an error.
-    fn action(&mut self, step: WrittenStep<'n>, context: &mut StepContext<'n>) -> Option<Action> {
+    pub(super) fn action(
+        &mut self,
+        step: WrittenStep<'n>,
+        context: &mut StepContext<'n>,
+    ) -> Option<Action> {
         if is_http(step.action) {
             let request = self.http_request(step, context)?;
             // If the step has `resources`, a second request step loads the page's images and the

@@ -117,7 +117,7 @@ impl<'n> Compiler<'n> {
                     .iter()
                     .any(|word| name.to_lowercase().contains(word));
                 if is_secret && matches!(&value, Value::Text(text) if !text.is_empty()) {
-                    self.warn_of_literal_secret(node.span, &format!("`{name}`"));
+                    self.warn_of_literal_secret(node, &format!("`{name}`"));
                 }
                 self.var_origins.insert(name.clone(), self.origin(node));
                 self.consts.vars.insert(name, value);

@@ -49,7 +49,7 @@ pub(super) static DATA: Section = Section {
             "trim",
             Bool,
             "as the header row",
-            "Removes the spaces around unquoted values in a table",
+            "Removes the spaces around unquoted values in a table. For `lines`, the default is `true`",
         ),
         key(
             "encoding",
@@ -60,6 +60,12 @@ pub(super) static DATA: Section = Section {
         key("json", File, "", "Reads the rows from a JSON file"),
         key("at", Text, "$", "Gives the JSONPath of the rows within the JSON file"),
         key("jsonl", File, "", "Reads the rows from a file that has one JSON value on each line"),
+        key(
+            "lines",
+            File,
+            "",
+            "Reads each line of a text file as a string, which you read as `${NAME}`. Blank lines are skipped",
+        ),
         key("values", List(&Json), "", "Lists the rows directly in the test file"),
         key(
             "pick",

@@ -1,7 +1,7 @@
 //! The keys that say what to do with a response: events, checks, captures, and retries.
 
 use hyperscale_protocol::spec::Kind::{
-    Bool, Choice, Count, Duration, Expr, Json, List, OneOf, Text,
+    Bool, Choice, Count, Duration, Expr, File, Json, List, Map, OneOf, Text,
 };
 use hyperscale_protocol::spec::{Section, key};
 
@@ -23,15 +23,33 @@ pub(super) static EVENTS: Section = Section {
     ],
 };
 
-pub(super) static CHECK: Section = Section {
+pub(crate) static CHECK: Section = Section {
     name: "check",
     heading: "Checks",
     anchor: "checks",
     doc: "A check is a condition that a response must meet. If a check fails, the request counts as failed.",
-    required: &["expect"],
+    required: &[],
     keys: &[
         key("name", Text, "the condition", "Names the check in metrics and reports"),
         key("expect", Expr, "", "States the condition that the response must meet"),
+        key(
+            "schema",
+            OneOf(&[File, Map(&Json)]),
+            "",
+            "Requires the body to match this JSON Schema. Name a file in JSON or YAML, or write the schema here",
+        ),
+        key(
+            "openapi",
+            File,
+            "",
+            "Requires the status and the JSON body to match an operation of this OpenAPI document",
+        ),
+        key(
+            "operation",
+            Text,
+            "found by method and path",
+            "Selects the operation for `openapi`, by its `operationId` or as in `GET /pets/{id}`",
+        ),
         key(
             "after_capture",
             Bool,

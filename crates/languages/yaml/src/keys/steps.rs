@@ -33,9 +33,9 @@ pub(crate) static STEP: Section = Section {
     keys: &[
         key(
             "name",
-            Text,
+            Template,
             "method, path and query",
-            "Names the request in metrics and reports. In a default name, each placeholder appears as `{}`",
+            "Names the request in metrics and reports. In a default name, each placeholder appears as `{}`. The name of a request can use the fields of one data source, and then gives up to 100 steps",
         ),
         key("when", Expr, "", "Runs the step only if this condition is true"),
         key("tags", Map(&Text), "", TAGS),

@@ -1,10 +1,12 @@
 //! The keys of a `browser` step.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hyperscale_protocol::spec::Kind::{List, Map, Template};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use hyperscale_protocol::spec::Kind::{List, Map, OneOf, Template};
 use hyperscale_protocol::spec::{Kind, Section, key, sub};
-use hyperscale_protocol::{Keys, PrepareError};
+use hyperscale_protocol::{Files, Keys, PrepareError};
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 
@@ -73,6 +75,20 @@ pub(super) static ACTION: Section = Section {
             "Press keys. Map each selector to a key, such as `Enter` or `Control+A`",
         ),
         key(
+            "upload",
+            Map(&OneOf(&[Template, List(&Template)])),
+            "",
+            "Choose files in file inputs. Map each selector to a path, or to a list of paths. A \
+             path is relative to the test file, and can use the fields of one data source",
+        ),
+        key(
+            "frame",
+            Template,
+            "",
+            "Perform the following actions of this step inside the `iframe` that matches this \
+             selector. `frame: top` and `open` return to the page itself",
+        ),
+        key(
             "wait_for",
             Template,
             "",
@@ -91,13 +107,15 @@ pub(super) static ACTION: Section = Section {
 /// A prepared `browser` step.
 pub(crate) struct Step {
     actions: Vec<Action>,
+    /// The content of the files to upload, in Base64, by their paths in the test.
+    files: BTreeMap<String, String>,
     /// The time limit for each action.
     wait: Duration,
 }
 
 impl Step {
     /// Reads a step whose placeholders are already filled in. `open` becomes its first action.
-    pub(super) fn read(values: &Value) -> Result<Self, PrepareError> {
+    pub(super) fn read(values: &Value, files: &Files) -> Result<Self, PrepareError> {
         let keys = Keys(values);
         let mut actions = Vec::new();
         if let Some(url) = keys.text("open") {
@@ -125,13 +143,17 @@ impl Step {
         if wait < Duration::from_millis(1) {
             return Err(PrepareError::must_be("wait", "at least 1ms"));
         }
-        Ok(Self { actions, wait })
+
+        // The YAML compiler attaches the files of all `upload` actions under this key.
+        let files = keys.files("attachments", files)?.into_iter();
+        let files = files.map(|(path, _, bytes)| (path, BASE64_STANDARD.encode(bytes))).collect();
+        Ok(Self { actions, files, wait })
     }
 
     /// Builds the request for the driver, which extracts the page's text only with `needs_body`.
     pub(super) fn for_driver(&self, needs_body: bool) -> Value {
         let wait_millis = self.wait.as_secs_f64() * 1e3;
-        json!({ "actions": self.actions, "wait": wait_millis, "reads": needs_body })
+        json!({ "actions": self.actions, "files": self.files, "wait": wait_millis, "reads": needs_body })
     }
 }
 
@@ -141,7 +163,8 @@ struct Action {
     name: &'static str,
     /// A selector, or the URL to open.
     target: String,
-    /// The argument, such as the text to enter. It is empty for actions that take none.
+    /// The argument, such as the text to enter. It is empty for actions that take none. For `upload`,
+    /// it has a path in each line.
     text: String,
 }
 
@@ -160,6 +183,17 @@ fn read_actions(entry: &Value, actions: &mut Vec<Action>) -> Result<(), ActionEr
         };
 
         match (key.kind, value) {
+            (Map(_), Value::Object(paths_by_selector)) if name == "upload" => {
+                for (selector, paths) in paths_by_selector {
+                    let paths = paths.as_array().map_or(std::slice::from_ref(paths), Vec::as_slice);
+                    let paths: Vec<&str> = paths.iter().filter_map(Value::as_str).collect();
+                    actions.push(Action {
+                        name: key.name,
+                        target: selector.clone(),
+                        text: paths.join("\n"),
+                    });
+                }
+            }
             (Map(_), Value::Object(_)) => {
                 for (selector, text) in Keys(entry).pairs(name) {
                     actions.push(Action { name: key.name, target: selector.clone(), text });
@@ -224,7 +258,7 @@ mod tests {
             (json!({ "open": "http://a", "wait": "0s" }), "at least 1ms"),
         ];
         for (keys, words) in rows {
-            let message = Step::read(&keys).err().unwrap().to_string();
+            let message = Step::read(&keys, &Files::default()).err().unwrap().to_string();
             assert!(message.contains(words), "{message}");
         }
     }

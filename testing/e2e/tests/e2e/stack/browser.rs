@@ -418,3 +418,54 @@ fn steps_see_what_a_person_sees() {
         assert!(count == Some(1.0) && shift > Some(0.005), "{count:?} {shift:?} {ended}");
     }
 }
+
+#[needs("chromium", "node")]
+#[test]
+fn a_step_uploads_files_inside_a_frame_and_returns_to_the_page() {
+    let world = set_up(World::quiet().on_all_cores());
+    let server = MockServer::http(|request| {
+        let html = match request.target.as_str() {
+            "/" => "<h1>Outer</h1><iframe id=editor src=/form></iframe>",
+            "/form" => {
+                "<form method=post action=/saved enctype=multipart/form-data>\
+                 <input type=file name=photos multiple><button>Send</button></form>"
+            }
+            _ => "<h1>Saved</h1>",
+        };
+        hyperscale_mock_server::Response::ok().header("content-type", "text/html").body(html)
+    });
+    world.write("photos/ann.png", "the photo");
+    world.write("note.txt", "the note");
+    let test = r##"
+data:
+  users: { values: [ ann ] }
+workflows:
+  w:
+    load: once
+    steps:
+      - timeout: 2m
+        browser:
+          open: URL
+          wait: 30s
+          do:
+            - frame: "#editor"
+            - upload:
+                input: [ "photos/${users}.png", note.txt ]
+            - click: text=Send
+            - expect: { h1: Saved }
+            - frame: top
+            - expect: { h1: Outer }
+"##;
+
+    let (ended, summary) =
+        world.run_test(&world.write("test.yaml", test.replace("URL", &server.url())), &[]);
+
+    assert_eq!(outcomes(&summary), [("ok".to_owned(), 1)].into(), "{ended}");
+    let requests = server.requests();
+    let form = requests.iter().find(|request| request.method == "POST").unwrap().body_text();
+    for part in
+        ["\"ann.png\"\r\nContent-Type: image/png\r\n\r\nthe photo\r\n", "\r\n\r\nthe note\r\n"]
+    {
+        assert!(form.contains(part), "{form}");
+    }
+}

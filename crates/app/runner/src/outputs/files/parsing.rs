@@ -14,6 +14,27 @@ use crate::exit::{Exit, Failure};
 use crate::frontend::say;
 use crate::outputs::{dashboard, statsd};
 
+/// The kinds of reports that the extension of a file implies.
+const KINDS_BY_EXTENSION: [(&str, &str); 6] = [
+    ("html", "html"),
+    ("htm", "html"),
+    ("json", "json"),
+    ("csv", "csv"),
+    ("xml", "junit"),
+    ("md", "markdown"),
+];
+
+/// Completes a value of `--out` that is only a path, such as `report.html`, to `KIND=PATH`.
+#[must_use]
+pub fn with_kind(out: &str) -> String {
+    let extension =
+        Path::new(out).extension().filter(|_| !out.contains('=') && !out.contains("://"));
+    let known = KINDS_BY_EXTENSION.iter().find(|(known, _)| {
+        extension.is_some_and(|extension| extension.eq_ignore_ascii_case(known))
+    });
+    known.map_or_else(|| out.to_owned(), |(_, kind)| format!("{kind}={out}"))
+}
+
 /// Parses and checks the values of `--out`, which have the form `KIND=ARGUMENT`.
 pub fn parse(outs: &[String]) -> Result<Vec<Out>, Failure> {
     parse_with(outs, &Secrets::default())
@@ -218,10 +239,11 @@ fn unknown_kind(subject: &str) -> Failure {
     let streams = Output::kinds().collect::<Vec<_>>().join(", ");
     let samples = SampleOutput::kinds().collect::<Vec<_>>().join(", ");
     Failure::invalid(format!(
-        "{subject}: expected json=PATH, csv=PATH, html=PATH, junit=PATH or markdown=PATH; or one \
-         of {streams}, with the address of a metrics backend; or one of {samples}, {}, {}; or \
-         steps=PATH, stages=PATH or errors=PATH for a table of the summary as CSV, failures=PATH \
-         for failed requests, or saved=FOLDER for the files of `save` steps",
+        "{subject}: expected json=PATH, csv=PATH, html=PATH, junit=PATH or markdown=PATH, or one of these:\n  \
+         tables as CSV: steps, stages, errors\n  \
+         failed requests, and the folder for `save` steps: failures, saved\n  \
+         live metrics: {streams}\n  \
+         k6's formats: {samples}, {}, {}",
         statsd::KIND,
         dashboard::KIND
     ))

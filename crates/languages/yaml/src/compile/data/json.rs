@@ -47,7 +47,7 @@ impl<'n> Compiler<'n> {
             path_node.map_or_else(|| file.error(&message), |node| Draft::error(node.span, &message))
         })?;
 
-        let (text, encoding) = self.json_text(bytes, file)?;
+        let (text, encoding) = self.decoded_text(bytes, file)?;
         let root: &RawValue = serde_json::from_str(&text).map_err(|error| {
             let draft = file.error(describe_syntax_error(&error, &text, 1));
             if has_several_documents(&text) {
@@ -68,7 +68,7 @@ impl<'n> Compiler<'n> {
         bytes: &[u8],
         file: DataFile<'_, 'n>,
     ) -> Result<Rows, Draft> {
-        let (text, encoding) = self.json_text(bytes, file)?;
+        let (text, encoding) = self.decoded_text(bytes, file)?;
         // `detected` describes the file's format in the output of `hyperscale plan`.
         let mut rows = Rows { detected: Some(format!("JSON lines in {encoding}")), ..Rows::new() };
 
@@ -93,7 +93,7 @@ impl<'n> Compiler<'n> {
         Ok(rows)
     }
 
-    fn json_text<'b>(
+    pub(super) fn decoded_text<'b>(
         &mut self,
         bytes: &'b [u8],
         file: DataFile<'_, 'n>,

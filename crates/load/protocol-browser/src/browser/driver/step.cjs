@@ -1,5 +1,6 @@
 // The actions of a `browser` step.
 'use strict';
+const { basename } = require('node:path');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { badStatus, describe, screenshot, within } = require('./failure.cjs');
 const { isBroken } = require('./requests.cjs');
@@ -7,7 +8,8 @@ const { navigate } = require('./visit.cjs');
 
 /** @typedef {import('./visit.cjs').Visit} Visit */
 /** @typedef {[name: string, subject: string, text: string]} Action */
-/** @typedef {{ actions: Action[], wait: number, reads: boolean }} Step */
+/** @typedef {{ actions: Action[], files: Record<string, string>, wait: number, reads: boolean }} Step */
+/** @typedef {{ page: any, frame: any, files: Step['files'], wait: number }} Scene Selectors are looked up in `frame`. */
 
 const READ_MS = 5_000;
 const LOOK_MS = 25;
@@ -15,19 +17,43 @@ const LOOK_MS = 25;
 const SAME_TAB = `for (const [type, tag] of [['click', 'a'], ['submit', 'form']])
   addEventListener(type, (event) => event.target.closest?.(tag + '[target=_blank]')?.setAttribute('target', '_top'), true)`;
 
-/** @type {Record<string, (page: any, subject: string, text: string, wait: number) => Promise<unknown>>} */
+/** @type {Record<string, (scene: Scene, subject: string, text: string) => Promise<unknown>>} */
 const ACTIONS = {
-  open: (page, url) => navigate(page, url),
-  click: (page, selector) => page.click(selector),
-  hover: (page, selector) => page.hover(selector),
-  tick: (page, selector) => page.check(selector),
-  untick: (page, selector) => page.uncheck(selector),
-  wait_for: (page, selector) => page.locator(selector).filter({ visible: true }).first().waitFor(),
-  fill: (page, selector, text) => page.fill(selector, text),
-  select: (page, selector, option) => page.selectOption(selector, option),
-  press: (page, selector, key) => page.press(selector, key),
+  open: (scene, url) => {
+    scene.frame = scene.page;
+    return navigate(scene.page, url);
+  },
+  click: ({ frame }, selector) => frame.click(selector),
+  hover: ({ frame }, selector) => frame.hover(selector),
+  tick: ({ frame }, selector) => frame.check(selector),
+  untick: ({ frame }, selector) => frame.uncheck(selector),
+  wait_for: ({ frame }, selector) => frame.locator(selector).filter({ visible: true }).first().waitFor(),
+  fill: ({ frame }, selector, text) => frame.fill(selector, text),
+  select: ({ frame }, selector, option) => frame.selectOption(selector, option),
+  press: ({ frame }, selector, key) => frame.press(selector, key),
+  upload,
+  frame: enterFrame,
   expect,
 };
+
+/** @type {(scene: Scene, selector: string, paths: string) => Promise<void>} */
+function upload({ frame, files }, selector, paths) {
+  const chosen = paths.split('\n').filter(Boolean);
+  return frame.setInputFiles(selector, chosen.map((path) => ({ name: basename(path), buffer: Buffer.from(files[path], 'base64') })));
+}
+
+/** @type {(scene: Scene, selector: string) => Promise<void>} */
+async function enterFrame(scene, selector) {
+  if (selector === 'top') {
+    scene.frame = scene.page;
+    return;
+  }
+
+  const element = await scene.frame.waitForSelector(selector, { state: 'attached' });
+  const frame = await element.contentFrame();
+  if (!frame) throw Object.assign(new Error(`\`${selector}\` is not a frame`), { outcome: 'check_failed' });
+  scene.frame = frame;
+}
 
 /** @type {(element: any) => string} Runs in the page. Playwright's own search also finds hidden text. */
 const shownText = (element) => [element, ...(element.shadowRoot?.children ?? [])]
@@ -35,9 +61,9 @@ const shownText = (element) => [element, ...(element.shadowRoot?.children ?? [])
   .map((part) => (part.matches('input:not([type=password]), textarea') ? part.value : (part.innerText ?? part.textContent)))
   .join(' ');
 
-/** @type {(page: any, selector: string, text: string, wait: number) => Promise<void>} */
-async function expect(page, selector, text, wait) {
-  const [elements, end] = [page.locator(selector).filter({ visible: true }), performance.now() + wait];
+/** @type {(scene: Scene, selector: string, text: string) => Promise<void>} */
+async function expect({ page, frame, wait }, selector, text) {
+  const [elements, end] = [frame.locator(selector).filter({ visible: true }), performance.now() + wait];
   const plain = (/** @type {string} */ words) => words.replace(/\s+/g, ' ').trim().toLowerCase();
   const read = Object.assign(() => {}, { toString: () => `(all) => all.map(${shownText})` });
   await elements.first().waitFor().catch((/** @type {unknown} */ error) => {
@@ -79,9 +105,10 @@ async function newPage(visit) {
  * @param {Step} step
  * @param {AbortSignal} stop
  */
-async function perform(visit, { actions, wait, reads }, stop) {
+async function perform(visit, { actions, files, wait, reads }, stop) {
   const page = (visit.page ??= await newPage(visit));
   page.setDefaultTimeout(wait);
+  const scene = { page, frame: page, files, wait };
   let [ms, judged] = [0, navigations.get(page)];
   /** @type {import('./failure.cjs').Failed | undefined} */
   let failed;
@@ -90,7 +117,7 @@ async function perform(visit, { actions, wait, reads }, stop) {
     stop.throwIfAborted();
     if (name === 'open') await visit.meter.settle(page);
     const start = performance.now();
-    const thrown = await ACTIONS[name](page, subject, text, wait).then(() => page.waitForLoadState()).then(() => undefined, describe);
+    const thrown = await ACTIONS[name](scene, subject, text).then(() => page.waitForLoadState()).then(() => undefined, describe);
     ms += performance.now() - start;
     // A page that did not load explains why an action on it failed.
     const { response, broken } = (navigations.get(page) !== judged && navigations.get(page)) || {};

@@ -25,16 +25,15 @@ impl Backends<'_> {
     /// By default, Prometheus 3 refuses deltas, and before 3.9 also exponential histograms. Its function
     /// `increase` counts only what follows the first sample of a series.
     pub(super) fn start_prometheus_otlp(&mut self) {
-        let server =
-            MockServer::http(|request| match refusal_of_prometheus(&request.body_text()) {
-                Some(reason) => Response::status("500 Internal Server Error").body(reason),
-                None => Response::ok(),
-            });
+        let server = MockServer::http(|request| match refusal_of_prometheus(request.body_text()) {
+            Some(reason) => Response::status("500 Internal Server Error").body(reason),
+            None => Response::ok(),
+        });
 
         let relay = Relay::tcp(server.address());
         self.add_output("otlp", "http://RELAY/otlp", relay, move || {
             let mut requests = server.requests();
-            requests.retain(|request| refusal_of_prometheus(&request.body_text()).is_none());
+            requests.retain(|request| refusal_of_prometheus(request.body_text()).is_none());
 
             let mut first_and_last = BTreeMap::new();
             for (series, point) in requests.iter().flat_map(|request| points_of(&request.body)) {

@@ -28,8 +28,34 @@ pub enum YamlError {
     Empty,
 }
 
+/// Why a file is not a usable document. The message follows the name of the file.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum DocumentError {
+    #[error(transparent)]
+    Decode(#[from] hyperscale_charset::DecodeError),
+    #[error("its JSON is broken: {0}")]
+    Json(#[from] serde_json::Error),
+    #[error(transparent)]
+    Yaml(#[from] YamlError),
+}
+
+/// Parses a file that has a JSON object, or any YAML document.
+///
+/// # Errors
+///
+/// If the file is malformed, or exceeds a limit.
+pub fn parse_json_or_yaml(bytes: &[u8]) -> Result<Value, DocumentError> {
+    let text = hyperscale_charset::decode_or_guess(bytes)?.text;
+    Ok(if text.trim_start().starts_with('{') {
+        serde_json::from_str(&text)?
+    } else {
+        parse(&text)?
+    })
+}
+
 /// Parses the first document of a YAML text.
-pub(crate) fn parse(text: &str) -> Result<Value, YamlError> {
+fn parse(text: &str) -> Result<Value, YamlError> {
     next_document(&mut Parser::new_from_str(text))?.ok_or(YamlError::Empty)
 }
 

@@ -1,0 +1,250 @@
+//! Reads a file with one URL in each line, for both `hyperscale run` and an import.
+//!
+//! The URLs become a table, and the test has one step, which sends them in order. That step takes
+//! its name from the table, so that URLs which differ only in an ID are counted together.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use url::{Position, Url};
+
+use crate::model::Test;
+use crate::names::path_pattern;
+use crate::origin::{DEFAULT_TARGET, note_other_origin};
+use crate::step::Step;
+use crate::yaml::Yaml;
+
+/// Lets a path be normalized like a URL. It never reaches a test.
+const NO_ORIGIN: &str = "http://no-origin.invalid";
+/// The titles that a spreadsheet may have above the URLs.
+const TITLES: [&str; 6] = ["url", "urls", "uri", "path", "link", "address"];
+
+/// Why a list of URLs cannot be used. The messages omit the line, which may contain a token.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum UrlListError {
+    #[error("it has no URLs")]
+    Empty,
+    #[error("line {line} is not a URL; begin it with http://, https://, or / for a path")]
+    NoUrl { line: usize },
+    #[error("line {line} has an invalid URL: {cause}")]
+    Invalid { line: usize, cause: url::ParseError },
+    #[error("line {line} has more text after its URL; write a space within a URL as %20")]
+    TrailingText { line: usize },
+    #[error(
+        "line {line} has credentials in its URL; remove them, and send them with --auth or `auth`"
+    )]
+    Credentials { line: usize },
+}
+
+/// The requests of a file, in order.
+#[derive(Debug)]
+pub struct UrlList {
+    requests: Vec<ListedRequest>,
+    /// The origin of the most URLs, unless the file has only paths.
+    pub target: Option<String>,
+}
+
+#[derive(Debug)]
+struct ListedRequest {
+    method: Option<String>,
+    /// It is empty for a path.
+    origin: String,
+    /// It includes the query.
+    path: String,
+}
+
+impl UrlList {
+    /// Whether a text begins like a list of URLs.
+    #[must_use]
+    pub fn recognizes(text: &str) -> bool {
+        entries(text).next().is_some_and(|(line, entry)| {
+            let (_, url) = split_method(entry);
+            let is_absolute = url.starts_with("http://") || url.starts_with("https://");
+            is_absolute || ListedRequest::parse(entry, line).is_ok()
+        })
+    }
+
+    /// Reads lines such as `http://shop.test/cart`, `/cart`, and `POST /cart`.
+    ///
+    /// # Errors
+    ///
+    /// If a line is neither a request, a comment, nor blank.
+    pub fn parse(text: &str) -> Result<Self, UrlListError> {
+        let requests = entries(text).map(|(line, entry)| ListedRequest::parse(entry, line));
+        let mut list = Self { requests: requests.collect::<Result<_, _>>()?, target: None };
+        if list.requests.is_empty() {
+            return Err(UrlListError::Empty);
+        }
+
+        let most_common = list.origins().into_iter().min_by_key(|(_, count)| Reverse(*count));
+        list.target = most_common.map(|(origin, _)| origin.to_owned());
+        Ok(list)
+    }
+
+    /// Counts the requests to each origin.
+    #[must_use]
+    pub fn origins(&self) -> BTreeMap<&str, usize> {
+        let mut counts = BTreeMap::new();
+        for request in self.requests.iter().filter(|request| !request.origin.is_empty()) {
+            *counts.entry(request.origin.as_str()).or_default() += 1;
+        }
+        counts
+    }
+
+    /// Returns CSV with the columns `name`, `method`, and `url`. The URLs of the target are paths.
+    #[must_use]
+    pub fn to_table(&self, default_method: &str) -> String {
+        let mut table = "name,method,url\n".to_owned();
+        for ListedRequest { method, origin, path } in &self.requests {
+            let method = method.as_deref().unwrap_or(default_method);
+            let origin = if self.target.as_ref() == Some(origin) { "" } else { origin };
+            let host = origin.split_once("://").map_or("", |(_, host)| host);
+
+            // Parsing has percent-encoded all quotes.
+            table +=
+                &format!("\"{method} {host}{}\",{method},\"{origin}{path}\"\n", path_pattern(path));
+        }
+        table
+    }
+}
+
+impl ListedRequest {
+    fn parse(entry: &str, line: usize) -> Result<Self, UrlListError> {
+        let (method, text) = split_method(entry);
+        let is_path = text.starts_with('/') && !text.starts_with("//");
+        let scheme = text.split_once("://").map(|(scheme, _)| scheme.to_ascii_lowercase());
+        if !is_path && !matches!(scheme.as_deref(), Some("http" | "https")) {
+            return Err(UrlListError::NoUrl { line });
+        }
+        if text.contains(char::is_whitespace) {
+            return Err(UrlListError::TrailingText { line });
+        }
+
+        let url = Url::parse(&format!("{}{text}", if is_path { NO_ORIGIN } else { "" }));
+        let url = url.map_err(|cause| UrlListError::Invalid { line, cause })?;
+        if !url.username().is_empty() || url.password().is_some() {
+            return Err(UrlListError::Credentials { line });
+        }
+
+        Ok(Self {
+            method: method.map(str::to_owned),
+            origin: if is_path { String::new() } else { url.origin().ascii_serialization() },
+            path: url[Position::BeforePath..Position::AfterQuery].to_owned(),
+        })
+    }
+}
+
+/// Returns the lines that should be requests, with their numbers.
+fn entries(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let lines = (1..).zip(text.lines().map(|line| unquoted(line.trim())));
+    let entries = lines.filter(|(_, entry)| !entry.is_empty() && !entry.starts_with('#'));
+    entries.skip_while(|(_, entry)| TITLES.iter().any(|title| title.eq_ignore_ascii_case(entry)))
+}
+
+/// A spreadsheet puts quotes around a URL with a comma.
+fn unquoted(line: &str) -> &str {
+    line.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(line)
+}
+
+fn split_method(entry: &str) -> (Option<&str>, &str) {
+    match entry.split_once(char::is_whitespace) {
+        Some((method, url)) if method.bytes().all(|byte| byte.is_ascii_uppercase()) => {
+            (Some(method), url.trim_start())
+        }
+        _ => (None, entry),
+    }
+}
+
+/// Adds the table and the step for a list to a test, and chooses its target.
+pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), UrlListError> {
+    let list = UrlList::parse(text)?;
+    test.report.requests.found = list.requests.len();
+    test.report.requests.translated = list.requests.len();
+
+    let target = test.options.target.or(list.target.as_deref());
+    if target.is_none() {
+        let note = format!("the file has only paths, so they go to {DEFAULT_TARGET}; use --target");
+        test.report.note_target("", &note);
+    }
+    target.unwrap_or(DEFAULT_TARGET).trim_end_matches('/').clone_into(&mut test.target);
+    for origin in list.origins().into_keys().filter(|it| list.target.as_deref() != Some(it)) {
+        note_other_origin(test, origin, "requests also go to another origin than the target");
+    }
+
+    let file = test.add_file("urls.csv", list.to_table("GET").into_bytes());
+    let source = Yaml::map([("csv", Yaml::path(&file)), ("delimiter", Yaml::literal(","))]);
+    test.data.push((test.names.unique("urls", '_'), source));
+
+    let column = |name: &str| Yaml::Text(format!("${{urls.{name}}}"));
+    let has_only_get =
+        list.requests.iter().all(|it| it.method.as_deref().is_none_or(|it| it == "GET"));
+    let request = if has_only_get {
+        ("get", column("url"))
+    } else {
+        ("http", Yaml::map([("method", column("method")), ("url", column("url"))]))
+    };
+    let step = Step::Verbatim(vec![("name", column("name")), request]);
+    test.workflows.push(crate::model::Workflow::single_iteration("main", vec![step]));
+    test.report.remark("", "each iteration sends the next URL, so set a load such as `rate: 50/s`");
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_that_differ_only_in_an_id_have_the_same_name() {
+        let text = "\
+URL
+# The shop
+http://shop.test/items/138
+  \"http://shop.test/items/7?tags=a,b#top\"
+
+POST /users/5f0c9e4a-6f0e-4c53-9d0a-3f1d2b7c8e91/orders
+HTTPS://cdn.test:8443/é\".png
+";
+
+        let list = UrlList::parse(text).unwrap();
+
+        assert_eq!(list.target.as_deref(), Some("http://shop.test"));
+        assert_eq!(
+            list.to_table("GET"),
+            r#"name,method,url
+"GET /items/:id",GET,"/items/138"
+"GET /items/:id",GET,"/items/7?tags=a,b"
+"POST /users/:id/orders",POST,"/users/5f0c9e4a-6f0e-4c53-9d0a-3f1d2b7c8e91/orders"
+"GET cdn.test:8443/%C3%A9%22.png",GET,"https://cdn.test:8443/%C3%A9%22.png"
+"#
+        );
+    }
+
+    #[test]
+    fn a_line_that_is_no_request_is_refused_without_showing_it() {
+        let cases = [
+            ("shop.test/secret", "line 2 is not a URL"),
+            ("ftp://shop.test/secret", "line 2 is not a URL"),
+            ("http://shop.test/a POST secret", "line 2 has more text"),
+            ("http://ann:secret@shop.test/", "line 2 has credentials"),
+            ("http://shop.test:secret/", "line 2 has an invalid URL"),
+        ];
+        for (line, start) in cases {
+            let message = UrlList::parse(&format!("/a\n{line}")).unwrap_err().to_string();
+            assert!(message.starts_with(start) && !message.contains("secret"), "{message}");
+        }
+    }
+
+    #[test]
+    fn other_formats_are_not_taken_for_a_list() {
+        for text in [
+            "target: http://shop.test",
+            "GET /a HTTP/1.1 200",
+            "/usr/bin/curl http://a",
+            "// k6",
+            "",
+        ] {
+            assert!(!UrlList::recognizes(text), "{text}");
+        }
+    }
+}
