@@ -49,6 +49,7 @@ fn a_failed_check_names_the_wrong_path() {
     for check in [
         "{ schema: api/schemas/product.json }",
         "{ schema: { properties: { offers: { items: { $ref: api/schemas/offer.yaml } } } } }",
+        "{ schema: 'api/openapi.yaml#/paths/~1products~1%7Bid%7D/get/responses/200/content/application~1json/schema' }",
         "{ openapi: api/openapi.yaml }",
         "{ openapi: api/openapi.yaml, operation: getProduct }",
     ] {

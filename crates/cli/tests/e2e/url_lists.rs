@@ -45,6 +45,16 @@ fn a_file_of_urls_runs_in_order_and_its_import_does_the_same() {
 }
 
 #[test]
+fn only_the_lines_that_delete_are_called_dangerous() {
+    let world = World::new();
+    world.write("urls.txt", "/items/1\nPOST /items\nDELETE /items/2\n");
+
+    let import = world.run(["import", "urls.txt", "-o", "test.yaml"]);
+
+    import.refuses(0, &["when you run the test: main/DELETE /items/:id\n"]);
+}
+
+#[test]
 fn names_beyond_the_limit_share_one_step() {
     let (world, target) = (World::new(), Recorder::start());
     let rare: String = (0..120).map(|number| format!("rare-{number:03}\n")).collect();

@@ -33,11 +33,14 @@ pub(crate) fn move_login_to_setup(test: &mut Test<'_>) -> Result<(), LoginOnceEr
     // A recording has one workflow.
     let Some(mut workflow) = test.workflows.pop() else { return Ok(()) };
 
-    let login = workflow.steps.iter_mut().position(|step| sends_password(test, step));
-    let mut repeated = workflow.steps.split_off(login.ok_or(LoginOnceError::NoLogin)? + 1);
+    let mut repeated =
+        split_after_login(&mut workflow.steps, test).ok_or(LoginOnceError::NoLogin)?;
     leave_out_logout(&mut repeated, test)?;
-    let first = first_request(&mut repeated).ok_or(LoginOnceError::NothingAfterLogin)?;
-    let page_of_form = first.submit.as_ref().map(|form| form.page);
+    if request_count(&mut repeated) == 0 {
+        return Err(LoginOnceError::NothingAfterLogin);
+    }
+    let page_of_form = first_page_of_a_form(&mut repeated)
+        .filter(|page| *page < request_count(&mut workflow.steps));
 
     let (mut setup, mut steps) = split_assignments(std::mem::take(&mut workflow.steps));
     steps.extend(page_of_form.map(|page| return_to_page(&mut setup, page)));
@@ -59,11 +62,31 @@ fn sends_password(test: &Test<'_>, step: &mut Step) -> bool {
     found
 }
 
-fn first_request(steps: &mut [Step]) -> Option<&mut Request> {
-    steps.iter_mut().find_map(|step| match step {
-        Step::Group { steps, .. } => first_request(steps),
-        other => other.http_request(),
-    })
+/// Removes and returns the steps after the first one that sends a password, even within its group.
+fn split_after_login(steps: &mut Vec<Step>, test: &Test<'_>) -> Option<Vec<Step>> {
+    let login = steps.iter_mut().position(|step| sends_password(test, step))?;
+    let mut later = steps.split_off(login + 1);
+
+    if let Some(Step::Group { name, steps: grouped }) = steps.last_mut() {
+        let rest = split_after_login(grouped, test)?;
+        later.insert(0, Step::Group { name: format!("after {name}"), steps: rest });
+    }
+    Some(later)
+}
+
+fn request_count(steps: &mut [Step]) -> usize {
+    let mut count = 0;
+    each_step(steps, &mut |step| count += usize::from(step.http_request().is_some()));
+    count
+}
+
+/// Returns the index of the request that has loaded the form of the first `submit` step.
+fn first_page_of_a_form(steps: &mut [Step]) -> Option<usize> {
+    let mut page = None;
+    each_step(steps, &mut |step| {
+        page = page.or_else(|| Some(step.http_request()?.submit.as_ref()?.page));
+    });
+    page
 }
 
 /// Divides the steps up to the login into those of the setup, and the assignments that only later

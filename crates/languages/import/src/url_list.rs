@@ -128,7 +128,7 @@ impl ListedRequest {
         }
 
         Ok(Self {
-            method: method.map(str::to_owned),
+            method: method.map(str::to_ascii_uppercase),
             origin: if is_path { String::new() } else { url.origin().ascii_serialization() },
             path: url[Position::BeforePath..Position::AfterQuery].to_owned(),
         })
@@ -148,10 +148,14 @@ fn unquoted(line: &str) -> &str {
 }
 
 fn split_method(entry: &str) -> (Option<&str>, &str) {
+    // Any other word in lower case, such as `curl`, is not meant as a method.
+    let is_method = |word: &str| {
+        word.bytes().all(|byte| byte.is_ascii_uppercase())
+            || ["get", "head", "post", "put", "patch", "delete", "options"]
+                .contains(&&*word.to_ascii_lowercase())
+    };
     match entry.split_once(char::is_whitespace) {
-        Some((method, url)) if method.bytes().all(|byte| byte.is_ascii_uppercase()) => {
-            (Some(method), url.trim_start())
-        }
+        Some((method, url)) if is_method(method) => (Some(method), url.trim_start()),
         _ => (None, entry),
     }
 }
@@ -202,7 +206,7 @@ URL
 http://shop.test/items/138
   \"http://shop.test/items/7?tags=a,b#top\"
 
-POST /users/5f0c9e4a-6f0e-4c53-9d0a-3f1d2b7c8e91/orders
+post /users/5f0c9e4a-6f0e-4c53-9d0a-3f1d2b7c8e91/orders
 HTTPS://cdn.test:8443/é\".png
 ";
 

@@ -8,6 +8,7 @@ use serde_json::Value;
 use url::Url;
 
 use crate::Validator;
+use crate::keywords::is_restriction;
 
 /// The URL of a contract's first schema. Its folders leave room for references with `..`.
 pub(crate) const ROOT_URL: &str = "file:///1/2/3/4/5/6/7/8/schema";
@@ -41,6 +42,10 @@ pub enum SchemaError {
     Remote(String),
     #[error("it refers to `{path}`: {cause}")]
     Unreadable { path: String, cause: String },
+    #[error(
+        "it has no keyword such as `type`, `required` or `properties`, so every response would match"
+    )]
+    Unrestricted,
     #[error("it refers to more than {FILES_MAX} files")]
     TooManyFiles,
     #[error("it is not a valid JSON Schema: {0}")]
@@ -58,6 +63,12 @@ impl Contract {
         schema: Value,
         read: &mut dyn FnMut(&str) -> Result<Value, String>,
     ) -> Result<Self, SchemaError> {
+        // JSON Schema ignores unknown keywords, so even a sample response is a valid schema.
+        if schema.as_object().is_some_and(|members| !members.keys().any(|key| is_restriction(key)))
+        {
+            return Err(SchemaError::Unrestricted);
+        }
+
         // Published schemas have a web address as their ID, and refer to their neighbors by name.
         let id = schema["$id"].as_str().or(schema["id"].as_str());
         let bases = [Some(ROOT_URL), id].map(|base| Url::parse(base?).ok());

@@ -7,52 +7,10 @@ use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value, json};
 
 use crate::OperationError;
+use crate::keywords::{PLAIN, WITH_NAMED_SCHEMAS, WITH_SCHEMAS};
 
 /// Maximum length of a chain of references, which can be a cycle.
 const REFERENCES_MAX: usize = 20;
-
-/// The keywords whose values contain no schemas.
-const PLAIN: [&str; 20] = [
-    "const",
-    "dependentRequired",
-    "enum",
-    "exclusiveMaximum",
-    "exclusiveMinimum",
-    "format",
-    "maxContains",
-    "maxItems",
-    "maxLength",
-    "maxProperties",
-    "maximum",
-    "minContains",
-    "minItems",
-    "minLength",
-    "minProperties",
-    "minimum",
-    "multipleOf",
-    "pattern",
-    "type",
-    "uniqueItems",
-];
-/// The keywords whose value is a schema, or a list of schemas.
-const WITH_SCHEMAS: [&str; 14] = [
-    "additionalProperties",
-    "allOf",
-    "anyOf",
-    "contains",
-    "else",
-    "if",
-    "items",
-    "not",
-    "oneOf",
-    "prefixItems",
-    "propertyNames",
-    "then",
-    "unevaluatedItems",
-    "unevaluatedProperties",
-];
-/// The keywords that map names to schemas.
-const WITH_NAMED_SCHEMAS: [&str; 3] = ["dependentSchemas", "patternProperties", "properties"];
 
 /// Follows `$ref` within a document.
 pub(crate) fn resolve<'d>(

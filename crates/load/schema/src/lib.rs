@@ -9,6 +9,7 @@
 
 mod contract;
 mod dialect;
+mod keywords;
 mod mismatch;
 mod operation;
 mod validator;

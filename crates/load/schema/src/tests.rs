@@ -74,6 +74,7 @@ fn a_schema_that_cannot_be_used_is_refused_with_the_cause() {
         (json!({ "$ref": "a.json" }), "`a.json`: there is no a.json"),
         (json!({ "$ref": "#/$defs/gone" }), "in #/$defs/gone not found"),
         (json!({ "properties": { "id": { "type": "int" } } }), "$.properties.id.type"),
+        (json!({ "id": 1, "requierd": ["id"] }), "every response would match"),
         (json!({ "pattern": "^(?=a)" }), "^(?=a)"),
     ];
     for (schema, words) in cases {

@@ -103,6 +103,64 @@ fn a_recorded_session_with_a_token_runs_without_an_edit() {
     run(&world, &without_captures(&text), "once").0.expect(99);
 }
 
+#[needs("chromium", "node", "npm:playwright-core", "python:django", "python:uvicorn")]
+#[test]
+fn vus_that_log_in_once_repeat_a_session_of_django() {
+    let world = World::new();
+    let django = Application::django(&world);
+    let url = format!("http://{}/admin/", django.address);
+    let text = record_with(&world, &url, "django", &["--login-once"]);
+    let sessions = || django.get("/logins")["sessions"].as_u64().unwrap();
+    let before = sessions();
+
+    let (ended, summary) = run(&world, &text, "{ vus: 3, iterations: 2 }");
+
+    assert_eq!(outcomes(&summary).into_keys().collect::<Vec<_>>(), ["ok"], "{ended}\n{text}");
+    let groups = django.get("/groups");
+    let deleted = groups["changes"].as_array().unwrap().iter().filter(|it| it[0] == 3);
+    assert_eq!((sessions() - before, deleted.count()), (3, 1 + 6), "{text}");
+}
+
+#[needs("python:fastapi", "python:uvicorn")]
+#[test]
+fn responses_of_fastapi_match_its_own_document_but_not_a_changed_one() {
+    let world = World::new();
+    let notes = Application::notes(&world, "3600");
+    let test = r#"
+target: http://ADDRESS
+secrets: { password: { file: password.txt } }
+workflows:
+  session:
+    load: once
+    steps:
+      - post: /token
+        form: { grant_type: password, username: ann, password: "${secrets.password}" }
+        capture: { token: { json: $.access_token } }
+      - post: /notes
+        auth: { bearer: "${token}" }
+        json: { text: milk }
+        check: { openapi: openapi.json }
+      - post: /notes
+        auth: { bearer: "${token}" }
+        json: { text: 5 }
+        check: [ status == 422, { openapi: openapi.json } ]
+thresholds: [ failed < 1% ]
+"#
+    .replace("ADDRESS", &notes.address);
+    world.write("password.txt", PASSWORD);
+    let mut document = notes.get("/openapi.json");
+
+    world.write("openapi.json", document.to_string());
+    let (matching, _) = run(&world, &test, "once");
+    document["components"]["schemas"]["StoredNote"]["properties"]["id"]["type"] = json!("integer");
+    world.write("openapi.json", document.to_string());
+    let (changed, _) = run(&world, &test, "once");
+
+    matching.expect(0);
+    changed.expect(99);
+    assert!(changed.stdout.contains("$.id: expected integer"), "{changed}");
+}
+
 #[needs("chromium", "node", "npm:playwright-core", "python:roundup")]
 #[test]
 fn a_recorded_session_of_an_issue_tracker_runs_without_an_edit() {

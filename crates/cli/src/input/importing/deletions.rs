@@ -6,7 +6,8 @@ use hyperscale_import::Format;
 use hyperscale_plan::credentials::words;
 use hyperscale_plan::expr::{BinaryOp, Expr, Piece, Template, Value, Var};
 use hyperscale_plan::{
-    Action, Capture, CaptureFrom, LocalIndex, Plan, RequestStep, Step, StepIndex, Workflow, walk,
+    Action, Capture, CaptureFrom, LocalIndex, Plan, RequestStep, Step, StepIndex, StepName,
+    Workflow, walk,
 };
 use hyperscale_protocol_http::{Body, HttpCall};
 
@@ -40,7 +41,7 @@ enum Permission {
 pub(super) fn hold_back_deletions(plan: &mut Plan, format: Format) -> HeldBack {
     let mut held_back = HeldBack::default();
     for workflow in &mut plan.workflows {
-        let permissions = permissions_of(workflow, format);
+        let permissions = permissions_of(workflow, &plan.steps, format);
         add_conditions(workflow, &permissions);
 
         for (step, permission) in permissions {
@@ -61,12 +62,21 @@ struct HttpStep<'p> {
     path: String,
 }
 
-fn permissions_of(workflow: &Workflow, format: Format) -> BTreeMap<StepIndex, Permission> {
+fn permissions_of(
+    workflow: &Workflow,
+    names: &[StepName],
+    format: Format,
+) -> BTreeMap<StepIndex, Permission> {
     let mut steps = Vec::new();
     walk::steps(workflow, &mut |step| {
         if let Action::Request(request) = &step.action
-            && let Ok(Some(call)) = HttpCall::read(&request.call)
+            && let Ok(Some(mut call)) = HttpCall::read(&request.call)
         {
+            if call.method_from.is_some() {
+                // A method that comes from data can be any, unless the step is named after it.
+                let named = names.get(request.step.get()).and_then(named_method);
+                named.unwrap_or("DELETE").clone_into(&mut call.method);
+            }
             steps.push(HttpStep { request, path: path_of(&call.url), call });
         }
     });
@@ -79,6 +89,12 @@ fn permissions_of(workflow: &Workflow, format: Format) -> BTreeMap<StepIndex, Pe
         permissions.insert(step.request.step, permission);
     }
     permissions
+}
+
+/// Returns the method of a step such as `main/GET /items/:id`.
+fn named_method(step: &StepName) -> Option<&str> {
+    let (method, _) = step.name.split_once('/')?.1.split_once(' ')?;
+    method.bytes().all(|byte| byte.is_ascii_uppercase()).then_some(method)
 }
 
 impl HttpStep<'_> {
@@ -98,7 +114,7 @@ impl HttpStep<'_> {
 
     /// Forms cannot send `DELETE`, so frameworks also take the method from a field or a header.
     fn has_delete_method(&self) -> bool {
-        let HttpCall { method, method_from, url, headers, query, body, .. } = &self.call;
+        let HttpCall { method, url, headers, query, body, .. } = &self.call;
         let form = if let Body::Form(fields) = body { &fields[..] } else { &[] };
         let raw_body = if let Body::Text(text) = body { text_of(text) } else { String::new() };
 
@@ -108,9 +124,7 @@ impl HttpStep<'_> {
             .chain(form)
             .map(|(name, value)| format!("{name}={}", text_of(value)));
         let mut texts = fields.chain([text_of(url), raw_body]).map(|text| text.to_lowercase());
-        // A method that comes from data can be any method.
-        method_from.is_some()
-            || method.eq_ignore_ascii_case("DELETE")
+        method.eq_ignore_ascii_case("DELETE")
             || texts.any(|text| {
                 text.contains("method=delete") || text.contains("method-override=delete")
             })

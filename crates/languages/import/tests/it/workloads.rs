@@ -64,6 +64,23 @@ fn a_vu_that_logs_in_once_keeps_its_session_and_returns_to_its_first_page() {
 }
 
 #[test]
+fn requests_that_follow_the_login_without_a_pause_are_repeated() {
+    let mut entries = session();
+    entries[2] = page(2, "/api/notes", "title=More+paper", "<p>Done");
+    entries[2]["_resourceType"] = json!("xhr");
+
+    let found =
+        import(har(&entries).as_bytes(), &Options { logs_in_once: true, ..OPTIONS }).unwrap();
+
+    compiles(&found).unwrap();
+    assert!(
+        found.text.split_once("\n    steps:").unwrap().1.contains("/api/notes"),
+        "{}",
+        found.text
+    );
+}
+
+#[test]
 fn one_login_is_refused_if_it_would_change_what_the_recording_does() {
     let options = Options { logs_in_once: true, ..OPTIONS };
     let again = page(9, "/login", "user=ben&password=hunter23", HOME_PAGE);

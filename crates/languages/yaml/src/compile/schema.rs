@@ -7,7 +7,7 @@ use hyperscale_data_files::{JoinedDocument, parse_json_or_yaml};
 use hyperscale_model::BlobHash;
 use hyperscale_plan::limits::DATA_BYTES_MAX;
 use hyperscale_schema::{Contract, Operation, OperationError};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::Compiler;
 use super::fields::Fields;
@@ -63,7 +63,14 @@ impl Compiler<'_> {
             (None, self.inline_schema(node)?)
         } else {
             let path = self.read(Some(node), Consts::text)?;
-            let schema = self.read_document(node, &path)?;
+            let schema = match path.split_once('#') {
+                // A part of a file is a reference from a schema beside that file.
+                Some((file, pointer)) => {
+                    let name = file.rsplit(['/', '\\']).next().unwrap_or(file);
+                    json!({ "$ref": format!("{name}#{pointer}").replace(' ', "%20") })
+                }
+                None => self.read_document(node, &path)?,
+            };
             (Some(path), schema)
         };
         let subject = path.as_ref().map_or("the schema".to_owned(), |path| format!("`{path}`"));
@@ -77,7 +84,8 @@ impl Compiler<'_> {
             return None;
         }
 
-        let own_path = self.path_in_test(node, path.as_deref().unwrap_or("schema"));
+        let file = path.as_deref().and_then(|path| path.split('#').next());
+        let own_path = self.path_in_test(node, file.unwrap_or("schema"));
         let contract = Contract::of_schema(schema, &mut |other| {
             let bytes = self.read_beside(&own_path, other)?;
             parse_json_or_yaml(&bytes).map_err(|error| error.to_string())
@@ -199,7 +207,7 @@ fn called_operation<'d>(
     found.ok_or_else(|| {
         Draft::error(
             node.span,
-            "the document has no operation with the method and the path of this step",
+            "the method and the path of this step, as they are written, match no operation",
         )
         .note("name one, as in `operation: getPet` or `operation: GET /pets/{id}`")
     })

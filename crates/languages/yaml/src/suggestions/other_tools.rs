@@ -4,6 +4,7 @@ use crate::diagnostics::{Draft, Span, saturating_u32};
 
 /// Only the start of a file is searched, where its imports or its root element are.
 const SEARCHED_LINES_MAX: usize = 200;
+const IMPORTED_FORMATS: [&str; 4] = ["HAR", "JMeter", "OpenAPI", "Postman"];
 
 /// Returns an error at the first line that shows the test file to be written for another tool.
 pub(crate) fn other_tool_error(text: &str) -> Option<Draft> {
@@ -23,8 +24,12 @@ pub(crate) fn other_tool_error(text: &str) -> Option<Draft> {
             );
         }
         if let Some(kind) = file_kind(line, &evidence) {
-            let draft = Draft::error(span, format!("this is {kind}, not a test file"))
-                .note("tests are written in YAML: `hyperscale new` lists templates to start from");
+            let advice = if IMPORTED_FORMATS.iter().any(|format| kind.contains(format)) {
+                "convert it with `hyperscale import FILE -o test.yaml`"
+            } else {
+                "tests are written in YAML: `hyperscale new` lists templates to start from"
+            };
+            let draft = Draft::error(span, format!("this is {kind}, not a test file")).note(advice);
             return Some(draft.link("the-file"));
         }
         line_start += line.len();
