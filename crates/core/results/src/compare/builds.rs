@@ -249,7 +249,7 @@ fn conditions(old: &Summary, new: &Summary) -> Vec<String> {
     let [old, new] = [old, new].map(|run| run.test.as_ref().and_then(EffectiveTest::targets_text));
     match old.zip(new) {
         Some((old, new)) if old == new => {
-            vec![format!("both builds are the same server, {new}, so this only measures the noise")]
+            vec![format!("both builds use the same server, {new}")]
         }
         Some((old, new)) => vec![format!("old build: {old}; new build: {new}")],
         None => Vec::new(),

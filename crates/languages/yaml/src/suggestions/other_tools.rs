@@ -4,7 +4,7 @@ use crate::diagnostics::{Draft, Span, saturating_u32};
 
 /// Only the start of a file is searched, where its imports or its root element are.
 const SEARCHED_LINES_MAX: usize = 200;
-const IMPORTED_FORMATS: [&str; 4] = ["HAR", "JMeter", "OpenAPI", "Postman"];
+const IMPORTED_FORMATS: [&str; 2] = ["HAR", "JMeter"];
 
 /// Returns an error at the first line that shows the test file to be written for another tool.
 pub(crate) fn other_tool_error(text: &str) -> Option<Draft> {
