@@ -172,7 +172,8 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), UrlListError> 
         test.report.note_target("", &note);
     }
     target.unwrap_or(DEFAULT_TARGET).trim_end_matches('/').clone_into(&mut test.target);
-    for origin in list.origins().into_keys().filter(|it| list.target.as_deref() != Some(it)) {
+    for origin in list.origins().into_keys().filter(|origin| list.target.as_deref() != Some(origin))
+    {
         note_other_origin(test, origin, "requests also go to another origin than the target");
     }
 
@@ -181,8 +182,8 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), UrlListError> 
     test.data.push((test.names.unique("urls", '_'), source));
 
     let column = |name: &str| Yaml::Text(format!("${{urls.{name}}}"));
-    let has_only_get =
-        list.requests.iter().all(|it| it.method.as_deref().is_none_or(|it| it == "GET"));
+    let mut methods = list.requests.iter().filter_map(|request| request.method.as_deref());
+    let has_only_get = methods.all(|method| method == "GET");
     let request = if has_only_get {
         ("get", column("url"))
     } else {

@@ -85,6 +85,21 @@ fn a_burst_that_lasts_until_the_last_second_does_not_raise_the_limit() {
 }
 
 #[test]
+fn a_queue_is_blamed_only_if_the_latency_keeps_climbing() {
+    for (last_latency_ms, has_queue) in [(52, false), (90, true)] {
+        let result = ramp_against(|second, planned| match second {
+            18 => Served { latency_ms: 50, ..Served::all(150) },
+            19 => Served { latency_ms: last_latency_ms, ..Served::all(150) },
+            _ => Served::all(planned),
+        });
+
+        let ramp = limit_of(&result);
+
+        assert_eq!(ramp.text.contains("a queue grew"), has_queue, "{ramp:?}");
+    }
+}
+
+#[test]
 fn errors_that_happen_at_any_load_do_not_lower_the_limit() {
     let result = ramp_against(|_, planned| Served {
         failures: planned / 5,

@@ -114,6 +114,7 @@ impl Format for Otlp {
     }
 
     fn fallback(&self, refusal: &Failure) -> Option<Box<dyn Format>> {
+        // Prometheus has no code for these refusals, so only its message tells them apart.
         let reason = refusal.to_string();
         if self.temporality.is_none() && reason.contains("invalid temporality") {
             Some(Box::new(Self::new(Some(Temporality::Cumulative), self.histograms)))
