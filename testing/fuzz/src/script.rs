@@ -48,8 +48,13 @@ thread_local! {
 fn load() -> (Vu, Program) {
     let code = include_str!("script.js");
     let code = format!("((open, require) => (function (exports, module) {{ {code} }}))");
-    let module =
-        Module { kind: ModuleKind::Cjs, code, imports: Default::default(), places: Vec::new() };
+    let module = Module {
+        kind: ModuleKind::Cjs,
+        code,
+        imports: Default::default(),
+        places: Vec::new(),
+        required_exports: Vec::new(),
+    };
     let modules = [("main.js".to_owned(), module)].into();
     let bundle = Bundle { entry: "main.js".to_owned(), modules, ..Bundle::default() };
     // libFuzzer limits the time.
@@ -81,7 +86,13 @@ struct NoHost;
 
 impl Host for NoHost {
     fn position(&self) -> VuPosition {
-        VuPosition { vu: 1, iteration: 0, iteration_in_test: 0 }
+        VuPosition {
+            vu: 1,
+            iteration: 0,
+            iteration_in_test: 0,
+            vu_in_all_segments: 1,
+            iteration_in_all_segments: 0,
+        }
     }
 
     fn scenario(&self) -> ScenarioInfo {
