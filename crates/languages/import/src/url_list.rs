@@ -99,9 +99,10 @@ impl UrlList {
         for ListedRequest { method, origin, path } in &self.requests {
             let method = method.as_deref().unwrap_or(default_method);
             let origin = if self.target.as_ref() == Some(origin) { "" } else { origin };
+            // Parsing has percent-encoded the quotes of a path, but not those of a host.
+            let origin = origin.replace('"', "\"\"");
             let host = origin.split_once("://").map_or("", |(_, host)| host);
 
-            // Parsing has percent-encoded all quotes.
             table +=
                 &format!("\"{method} {host}{}\",{method},\"{origin}{path}\"\n", path_pattern(path));
         }
@@ -238,6 +239,13 @@ HTTPS://cdn.test:8443/é\".png
             let message = UrlList::parse(&format!("/a\n{line}")).unwrap_err().to_string();
             assert!(message.starts_with(start) && !message.contains("secret"), "{message}");
         }
+    }
+
+    #[test]
+    fn a_quote_in_a_host_does_not_break_the_table() {
+        let table = UrlList::parse("http://a/\nhttp://b\"c/").unwrap().to_table("GET");
+
+        assert!(table.ends_with("\"GET b\"\"c/\",GET,\"http://b\"\"c/\"\n"), "{table}");
     }
 
     #[test]
