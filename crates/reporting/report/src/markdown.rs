@@ -82,7 +82,7 @@ fn titled_list(title: &str, lines: &[String]) -> Option<String> {
     (!lines.is_empty()).then(|| format!("{title}:\n\n{}", code_block(&lines.join("\n"))))
 }
 
-/// The comparison of two builds: each step's typical latency, and any other metric that stands out.
+/// The comparison of two builds: each step's paired latency, and any other metric that stands out.
 fn builds_section(comparison: &Comparison) -> Vec<String> {
     let is_notable = |it: &&Change| it.interval.is_some() || it.is_real || it.is_suspect;
     let rows = comparison.changes.iter().filter(is_notable).map(change_row);

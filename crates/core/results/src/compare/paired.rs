@@ -7,6 +7,11 @@
 //! The *typical latency* of a slice is the geometric mean of its successful requests. Unlike a median,
 //! it does not jump between requests that have found a free CPU and those that have waited. Unlike a
 //! mean, it is not ruled by a few slow requests.
+//!
+//! On a busy machine, each request also waits for a CPU for a random time, which does not cancel.
+//! Waiting only adds to a latency, so the fastest requests still show the work of the build. This
+//! *best-case latency* is a second measure. It misses a slowdown of only some requests, so it never
+//! lets a step pass on its own.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,22 +31,79 @@ const PAIRS_MIN: usize = 10;
 /// The true change is above the interval with this probability, and as often below it.
 const TAIL_PROBABILITY: f64 = 0.05;
 /// The probability with which noise makes any step of an unchanged build worse, however wide the
-/// intervals are. It is divided among the steps.
+/// intervals are. It is divided among the steps and their measures.
 const FALSE_ALARM_PROBABILITY: f64 = 0.002;
+/// The percentile that is the best-case latency.
+const BEST_CASE_PERCENT: f64 = 5.0;
+/// The best case lets a step pass only if the interval of its typical latency ends within this
+/// multiple of the tolerance.
+const TYPICAL_TOLERANCE_FACTOR: f64 = 3.0;
 /// A run of the computed length would decide only half of the time, so the advice is this much longer.
 const LENGTH_MARGIN: f64 = 2.0;
 /// A run that must be this many times as long is not worth suggesting.
 const LENGTH_FACTOR_MAX: f64 = 100.0;
+
+/// A way to summarize the latencies of a slice.
+#[derive(Clone, Copy)]
+enum Measure {
+    Typical,
+    BestCase,
+}
+
+impl Measure {
+    const ALL: [Self; 2] = [Self::Typical, Self::BestCase];
+
+    /// Returns `None` unless the result is positive.
+    fn of(self, latencies: &Histogram) -> Option<f64> {
+        match self {
+            Self::Typical => latencies.geometric_mean(),
+            Self::BestCase => latencies.interpolated(BEST_CASE_PERCENT).filter(|it| *it > 0.0),
+        }
+    }
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Typical => "typical latency",
+            Self::BestCase => "best-case latency",
+        }
+    }
+}
 
 /// The latencies of each step, for the slices in which it has succeeded in both builds.
 pub(super) struct SliceRatios(BTreeMap<String, StepRatios>);
 
 #[derive(Default)]
 struct StepRatios {
-    /// The logarithm of the ratio of the typical latencies, for each slice.
-    logarithms: Vec<f64>,
+    /// For each measure, the logarithms of the slices' ratios.
+    logarithms: [Vec<f64>; Measure::ALL.len()],
     /// All latencies of the old build.
     old: Histogram,
+}
+
+impl StepRatios {
+    fn add_slice(&mut self, old: &Histogram, new: &Histogram) {
+        for measure in Measure::ALL {
+            if let Some((before, after)) = measure.of(old).zip(measure.of(new)) {
+                self.logarithms[measure as usize].push((after / before).ln());
+            }
+        }
+        self.old.merge_dense(old);
+    }
+
+    /// The change that replaces that of the step's median. Returns `None` if there are too few slices.
+    fn change(
+        &self,
+        measure: Measure,
+        median: &PercentileResult,
+        range: ToleranceRange,
+        steps: usize,
+    ) -> Option<Change> {
+        let logarithms = &self.logarithms[measure as usize];
+        let rise = TrimmedMean::of(logarithms).filter(|_| logarithms.len() >= PAIRS_MIN)?;
+        let name = format!("{} of {}", measure.name(), median.step);
+        let change = Change { name, before: measure.of(&self.old)?, ..median.change.clone() };
+        Some(classify(change, &rise, range, steps * Measure::ALL.len()))
+    }
 }
 
 impl SliceRatios {
@@ -67,36 +129,45 @@ impl SliceRatios {
                 latencies(builds[side], points.iter().map(|pair| pair[side]), &renames[side])
             });
             for (step, latency) in after {
-                if let Some(old) = before.get(&step)
-                    && let Some((before, after)) =
-                        old.geometric_mean().zip(latency.geometric_mean())
-                {
-                    let ratios = ratios.entry(step).or_default();
-                    ratios.logarithms.push((after / before).ln());
-                    ratios.old.merge(&old.to_sparse());
+                if let Some(old) = before.get(&step).filter(|_| !latency.is_empty()) {
+                    ratios.entry(step).or_default().add_slice(old, &latency);
                 }
             }
         }
         Self(ratios)
     }
 
-    /// Replaces the comparison of each frequent step's median by that of its typical latency.
+    /// Replaces the comparison of each frequent step's median by a paired one.
     pub(super) fn revise_medians(&self, results: &mut [PercentileResult], range: ToleranceRange) {
         let steps = results.iter().filter(|result| result.is_frequent_median()).count();
 
         for result in results.iter_mut().filter(|result| result.percentile == Percentile::P50) {
             if result.has_enough_requests
                 && let Some(ratios) = self.0.get(&result.step)
-                && ratios.logarithms.len() >= PAIRS_MIN
-                && let Some(rise) = TrimmedMean::of(&ratios.logarithms)
-                && let Some(before) = ratios.old.geometric_mean()
+                && let [Some(typical), best_case] =
+                    Measure::ALL.map(|measure| ratios.change(measure, result, range, steps))
             {
-                let name = format!("typical latency of {}", result.step);
-                result.change =
-                    classify(Change { name, before, ..result.change.clone() }, &rise, range, steps);
+                let best_case = best_case.filter(|it| best_case_decides(it, &typical, range));
+                result.change = best_case.unwrap_or(typical);
                 result.tolerance = range.max;
             }
         }
+    }
+}
+
+/// Whether the best-case latency of a step has found what its typical latency has left open.
+fn best_case_decides(best_case: &Change, typical: &Change, range: ToleranceRange) -> bool {
+    let typical_rise_max = typical.interval.map_or(f64::INFINITY, |interval| interval.high);
+
+    if best_case.is_real && best_case.is_worse {
+        // Waiting dilutes a slowdown, so the typical latency may be within the tolerance. But a build
+        // that is faster overall is not worse for having made its latencies more even.
+        !typical.is_real && typical_rise_max > 0.0
+    } else {
+        let allowed = allowed_rise(typical, range).exp_m1();
+        let is_only_noisy = typical.after <= typical.before * (1.0 + allowed)
+            && typical_rise_max <= TYPICAL_TOLERANCE_FACTOR * allowed;
+        typical.is_uncertain && is_only_noisy && !best_case.is_uncertain
     }
 }
 
@@ -116,11 +187,12 @@ fn latencies<'a>(
 }
 
 /// Completes a change that has its name, its unit, and the old build's value. `rise` is a logarithm.
-#[expect(clippy::cast_precision_loss, reason = "a number of steps")]
-fn classify(change: Change, rise: &TrimmedMean, range: ToleranceRange, steps: usize) -> Change {
+/// `tests` is the number of changes that could raise a false alarm.
+#[expect(clippy::cast_precision_loss, reason = "a small count")]
+fn classify(change: Change, rise: &TrimmedMean, range: ToleranceRange, tests: usize) -> Change {
     let margin = |probability| rise.standard_error * critical_t(probability, rise.kept - 1);
     let half_width = margin(TAIL_PROBABILITY);
-    let by_chance = margin(FALSE_ALARM_PROBABILITY / steps as f64);
+    let by_chance = margin(FALSE_ALARM_PROBABILITY / tests as f64);
 
     let allowed = allowed_rise(&change, range);
     let real_from = (allowed + half_width).max(by_chance);

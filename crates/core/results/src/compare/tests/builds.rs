@@ -8,6 +8,7 @@ use hyperscale_metrics::{
 use hyperscale_model::{Outcome, SplitMix, Verdict};
 use hyperscale_plan::{ComparisonTerms, Secrets};
 
+use self::Noise::{Jitter, Waits};
 use crate::compare::compare_builds;
 use crate::summary::{steps_of, totals_of};
 use crate::{Comparison, JobResult, SeriesPoint, sample};
@@ -16,20 +17,41 @@ use crate::{Comparison, JobResult, SeriesPoint, sample};
 #[derive(Clone, Copy)]
 struct Pay {
     slowdown: f64,
+    /// The fraction of the requests that have the slowdown.
+    slowed: f64,
     outcome: Outcome,
     status: u16,
 }
 
-const USUAL: Pay = Pay { slowdown: 1.0, outcome: Outcome::Ok, status: 200 };
-const REFUSING: Pay = Pay { slowdown: 0.1, outcome: Outcome::Http5xx, status: 503 };
+const USUAL: Pay = Pay { slowdown: 1.0, slowed: 1.0, outcome: Outcome::Ok, status: 200 };
+const REFUSING: Pay = Pay { slowdown: 0.1, outcome: Outcome::Http5xx, status: 503, ..USUAL };
 
-/// One second of 20 iterations. Each latency varies by up to `jitter`, as a logarithm.
-fn second(pay: Pay, machine: f64, jitter: f64, random: &mut SplitMix) -> Stats<SparseHistogram> {
+/// What delays single requests, and so does not cancel between the builds.
+#[derive(Clone, Copy)]
+enum Noise {
+    /// Each latency varies by up to this logarithm.
+    Jitter(f64),
+    /// Half of the requests wait for a CPU, for up to this multiple of their work.
+    Waits(f64),
+}
+
+impl Noise {
+    fn factor(self, random: &mut SplitMix) -> f64 {
+        let draw = 2.0 * random.unit() - 1.0;
+        match self {
+            Jitter(logarithm) => (logarithm * draw).exp(),
+            Waits(multiple) => 1.0 + multiple * draw.max(0.0),
+        }
+    }
+}
+
+/// One second of 20 iterations.
+fn second(pay: Pay, machine: f64, noise: Noise, random: &mut SplitMix) -> Stats<SparseHistogram> {
     let mut recorder = Recorder::new(2, 0);
-    for _ in 0..20 {
-        for (step, Pay { slowdown, outcome, status }) in [(0, USUAL), (1, pay)] {
-            let own = (jitter * (2.0 * random.unit() - 1.0)).exp();
-            let latency = Duration::from_secs_f64(0.02 * slowdown * machine * own);
+    for iteration in 0..20 {
+        for (step, Pay { slowdown, slowed, outcome, status }) in [(0, USUAL), (1, pay)] {
+            let slowdown = if f64::from(iteration) < 20.0 * slowed { slowdown } else { 1.0 };
+            let latency = Duration::from_secs_f64(0.02 * slowdown * machine * noise.factor(random));
             let sample = Sample {
                 outcome,
                 status: Some(status),
@@ -49,7 +71,7 @@ fn second(pay: Pay, machine: f64, jitter: f64, random: &mut SplitMix) -> Stats<S
 }
 
 /// A run of 40 s with a tolerance of 5%. The machine is up to three times slower in each second.
-fn run([old, new]: [Pay; 2], jitter: f64, seed: u64, accepted: &[&str]) -> JobResult {
+fn run([old, new]: [Pay; 2], noise: Noise, seed: u64, accepted: &[&str]) -> JobResult {
     let mut result = sample::result();
     let accepted = accepted.iter().map(|kind| (*kind).to_owned()).collect();
     let terms = ComparisonTerms { tolerance: Some("5%".to_owned()), accepted, servers: Vec::new() };
@@ -62,8 +84,8 @@ fn run([old, new]: [Pay; 2], jitter: f64, seed: u64, accepted: &[&str]) -> JobRe
     result.series.clear();
     for number in 0..40 {
         let machine = 1.0 + 2.0 * random.unit();
-        let mut stats = second(new, machine, jitter, &mut random);
-        let old = second(old, machine, jitter, &mut random);
+        let mut stats = second(new, machine, noise, &mut random);
+        let old = second(old, machine, noise, &mut random);
         stats.old_build = Some(Box::new(OldBuildStats { stats: old, abort: None }));
         totals.merge(&stats);
         result.series.push(SeriesPoint { at_ms: number * 1_000, stats, ..blank.clone() });
@@ -88,18 +110,49 @@ fn comparison(result: &JobResult) -> &Comparison {
 #[test]
 fn noise_that_hits_both_builds_hides_no_regression_and_causes_none() {
     for seed in 0..10 {
-        let equal = run([USUAL, USUAL], 0.2, seed, &[]);
-        let slower = run([USUAL, Pay { slowdown: 1.1, ..USUAL }], 0.2, seed, &[]);
+        let equal = run([USUAL, USUAL], Jitter(0.2), seed, &[]);
+        let slower = run([USUAL, Pay { slowdown: 1.1, ..USUAL }], Jitter(0.2), seed, &[]);
 
         assert_eq!(equal.summary.verdict, Verdict::Passed, "{}", comparison(&equal).in_words());
         assert_eq!(slower.summary.verdict, Verdict::Failed, "{}", comparison(&slower).in_words());
     }
 }
 
+/// The verdicts of 20 runs in which requests wait for a CPU.
+fn verdicts_on_a_busy_machine(new: Pay) -> Vec<Verdict> {
+    (0..20).map(|seed| run([USUAL, new], Waits(3.0), seed, &[]).summary.verdict).collect()
+}
+
+#[test]
+fn the_fastest_requests_decide_when_the_others_wait_for_a_cpu() {
+    let equal = verdicts_on_a_busy_machine(USUAL);
+    let slower = verdicts_on_a_busy_machine(Pay { slowdown: 1.08, ..USUAL });
+
+    let passes = equal.iter().filter(|verdict| **verdict == Verdict::Passed).count();
+    assert!(passes >= 18 && !equal.contains(&Verdict::Failed), "{equal:?}");
+    assert_eq!(slower, [Verdict::Failed; 20]);
+}
+
+#[test]
+fn a_slowdown_that_spares_the_fastest_requests_does_not_pass() {
+    let verdicts = verdicts_on_a_busy_machine(Pay { slowdown: 1.3, slowed: 0.5, ..USUAL });
+
+    assert!(!verdicts.contains(&Verdict::Passed), "{verdicts:?}");
+}
+
+#[test]
+fn the_fastest_requests_let_no_step_pass_whose_typical_latency_is_unknown() {
+    for seed in 0..10 {
+        let result = run([USUAL, USUAL], Waits(1_000_000.0), seed, &[]);
+
+        assert_eq!(result.summary.verdict, Verdict::Inconclusive, "{seed}");
+    }
+}
+
 #[test]
 fn the_headline_names_the_typical_latency_that_has_decided() {
     for seed in 0..10 {
-        let result = run([USUAL, Pay { slowdown: 3.0, ..USUAL }], 0.5, seed, &[]);
+        let result = run([USUAL, Pay { slowdown: 3.0, ..USUAL }], Jitter(0.5), seed, &[]);
 
         let headline = &comparison(&result).headline;
 
@@ -110,7 +163,7 @@ fn the_headline_names_the_typical_latency_that_has_decided() {
 #[test]
 fn the_interval_contains_the_true_change_nine_times_in_ten() {
     let contains_truth = |seed: &u64| {
-        let result = run([USUAL, Pay { slowdown: 1.2, ..USUAL }], 0.5, *seed, &[]);
+        let result = run([USUAL, Pay { slowdown: 1.2, ..USUAL }], Jitter(0.5), *seed, &[]);
         let mut changes = comparison(&result).changes.iter();
         let change = changes.find(|change| change.name == "typical latency of browse/pay").unwrap();
         change.interval.is_some_and(|interval| (interval.low..interval.high).contains(&0.2))
@@ -123,7 +176,7 @@ fn the_interval_contains_the_true_change_nine_times_in_ten() {
 
 #[test]
 fn an_interval_that_contains_the_tolerance_asks_for_a_longer_run() {
-    let result = run([USUAL, USUAL], 2.5, 1, &[]);
+    let result = run([USUAL, USUAL], Jitter(2.5), 1, &[]);
 
     let reason = result.summary.inconclusive.as_deref().unwrap();
     assert_eq!(result.summary.verdict, Verdict::Inconclusive);
@@ -132,9 +185,9 @@ fn an_interval_that_contains_the_tolerance_asks_for_a_longer_run() {
 
 #[test]
 fn errors_fail_the_new_build_but_make_the_old_one_incomparable() {
-    let new_refuses = run([USUAL, REFUSING], 0.2, 1, &[]);
-    let old_refuses = run([REFUSING, USUAL], 0.2, 1, &[]);
-    let accepted = run([REFUSING, USUAL], 0.2, 1, &["steps"]);
+    let new_refuses = run([USUAL, REFUSING], Jitter(0.2), 1, &[]);
+    let old_refuses = run([REFUSING, USUAL], Jitter(0.2), 1, &[]);
+    let accepted = run([REFUSING, USUAL], Jitter(0.2), 1, &["steps"]);
 
     assert!(comparison(&new_refuses).headline.starts_with("WORSE: error rate"));
     let headline = &comparison(&old_refuses).headline;
@@ -147,7 +200,7 @@ fn errors_fail_the_new_build_but_make_the_old_one_incomparable() {
 fn an_old_build_that_is_down_is_no_difference_to_accept() {
     let down = Pay { outcome: Outcome::Connect, ..REFUSING };
 
-    let result = run([down, USUAL], 0.2, 1, &["steps"]);
+    let result = run([down, USUAL], Jitter(0.2), 1, &["steps"]);
 
     let reason = result.summary.inconclusive.as_deref().unwrap();
     assert!(
