@@ -219,3 +219,29 @@ fn all_trials_of_a_capacity_search_run_on_the_same_workers() {
     assert_eq!(bed.senders(), HOSTS);
     bed.expect_nothing_left();
 }
+
+#[needs("ip", "nft", "nginx", "sshd", "privilege:root")]
+#[test]
+fn each_host_sends_its_share_to_both_builds() {
+    let bed = Bed::new().with_cached_binary();
+    let test = "
+target: http://target
+vars: { build: new }
+workflows:
+  shop:
+    load: { rate: 30/s, duration: 3s }
+    steps:
+      - { name: browse, get: '/load/${vars.build}' }
+";
+    bed.world.write("test.yaml", test);
+
+    let ended = bed.run_test("--hosts alpha,beta,gamma --against build=old --tolerance 500ms");
+
+    ended.expect(0);
+    assert!(ended.stdout.starts_with("PASSED: the new build is not worse"), "{ended}");
+    let shares = HOSTS.map(|host| (host.to_owned(), 30)).into();
+    assert_eq!(bed.requests_to("/load/new"), shares);
+    assert_eq!(bed.requests_to("/load/old"), shares);
+    assert_eq!(requests_by_name(&bed.summary()["workers"]), shares);
+    bed.expect_nothing_left();
+}
