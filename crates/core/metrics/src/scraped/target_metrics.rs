@@ -195,7 +195,8 @@ fn conventional_unit(SeriesName { function, metric, .. }: SeriesName<'_>) -> Uni
 }
 
 /// The rise of a line through the medians of the first and the last third. A peak or a garbage
-/// collection at either end does not move that line.
+/// collection at either end does not move that line. It is at most the range of the values, which a
+/// line through both sides of a single jump would exceed.
 #[expect(clippy::cast_precision_loss, reason = "there are few steps")]
 fn growth(known: &[(usize, f64)]) -> Option<f64> {
     let third = known.len().div_ceil(3);
@@ -209,5 +210,9 @@ fn growth(known: &[(usize, f64)]) -> Option<f64> {
     let span = known.last()?.0 - known.first()?.0;
     let (first_slot, first_value) = center(&known[..third]);
     let (last_slot, last_value) = center(&known[known.len() - third..]);
-    (span > 0).then(|| (last_value - first_value) / (last_slot - first_slot) * span as f64)
+    let rise = (last_value - first_value) / (last_slot - first_slot) * span as f64;
+
+    let values = || known.iter().map(|&(_, value)| value);
+    let range = values().reduce(f64::max)? - values().reduce(f64::min)?;
+    (span > 0).then(|| rise.abs().min(range).copysign(rise))
 }

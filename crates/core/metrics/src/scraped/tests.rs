@@ -124,6 +124,18 @@ fn growth_ignores_a_peak_at_the_end() {
 }
 
 #[test]
+fn a_single_jump_is_no_more_growth_than_its_height() {
+    for (before, after, expected) in [(100, 400, 300.0), (400, 100, -300.0)] {
+        let mut scraped = Scraped::default();
+        scrape(&mut scraped, "app", 31, |second| Some(if second < 15 { before } else { after }));
+
+        let growth = evaluate(&scraped, &below(Aggregate::Growth, 350.0, &[]), 31).result;
+
+        assert_eq!((growth.passes, growth.value), (true, Some(expected)));
+    }
+}
+
+#[test]
 fn failed_scrapes_leave_a_threshold_open_unless_it_has_already_failed() {
     let mut scraped = Scraped::default();
     scrape(&mut scraped, "app", 20, |second| (second < 10).then_some(500));
