@@ -303,5 +303,12 @@ fn server_url(server: &Value) -> String {
     for (name, variable) in members(&server["variables"]) {
         url = url.replace(&format!("{{{name}}}"), &as_text(&variable["default"]));
     }
-    url
+
+    // Some documents write `https://{host}`, although the default of `host` has a scheme too.
+    match url.split_once("://") {
+        Some((_, rest)) if rest.starts_with("http://") || rest.starts_with("https://") => {
+            rest.to_owned()
+        }
+        _ => url,
+    }
 }

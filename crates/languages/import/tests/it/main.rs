@@ -217,6 +217,15 @@ paths: { /a: { get: { servers: [ url: /v2 ] } } }";
 }
 
 #[test]
+fn a_server_variable_with_its_own_scheme_replaces_that_of_the_url() {
+    let document = "openapi: 3.0.0
+servers: [ { url: 'https://{host}/v1', variables: { host: { default: 'http://a.example' } } } ]
+paths: { /a: { get: {} } }";
+
+    check(document, &["http://a.example", "/a"], &["https"]);
+}
+
+#[test]
 fn what_would_be_sent_differently_is_translated_or_listed() {
     let har = HAR.replace("/cart/4711", "/pay?basket=4711");
     check(&har, &["equals an ID of another name"], &[]);
