@@ -107,7 +107,7 @@ pub(crate) async fn list(
 
 /// Replaces an inconclusive verdict if the job's client has decided it since the job ended.
 ///
-/// A job that awaits its client's verdict ends as inconclusive in the ledger. The client's note
+/// A job that awaits its client's verdict ends as inconclusive in the ledger. The client's part
 /// changes only the history.
 async fn apply_late_verdict(api: &Api, view: &mut JobView) {
     let is_completed = view.state == JobState::Ended(EndStatus::Completed);

@@ -1,4 +1,4 @@
-//! The verdict of a job. It is decided only here; outputs just display it.
+//! The verdict of a job. A client may add its own part later, and outputs just display it.
 //!
 //! First, `evidence` evaluates each threshold. It asks `load` whether the threshold's scope got its
 //! planned load, `worst_case` whether requests of unknown outcome could change the result, and
