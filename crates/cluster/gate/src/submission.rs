@@ -76,6 +76,7 @@ impl Gate {
             return refuse(RequestErrorKind::NotReady, message);
         }
         self.check_job_limits(&key.client)?;
+        let blobs: Vec<HashedBlob> = blobs.into_iter().map(HashedBlob::new).collect();
         let decoded = validate_plan(plan, &blobs, &secrets)?;
         self.check_load_limits(&key.client, &decoded)?;
 
@@ -88,7 +89,7 @@ impl Gate {
             return refuse(RequestErrorKind::BadPlan, error.to_string());
         }
         // This check comes last, because it counts the bytes against the client's quota.
-        let bytes = blobs.iter().map(Bytes::len).sum::<usize>() + plan.len();
+        let bytes = blobs.iter().map(HashedBlob::len).sum::<usize>() + plan.len();
         self.admit_data(now, &key.client, u64::try_from(bytes).unwrap_or(u64::MAX))?;
 
         let job = self.next_job(now);
@@ -106,7 +107,8 @@ impl Gate {
             left_out,
         };
 
-        let replication = self.store_blobs(blobs.into_iter().chain([Bytes::copy_from_slice(plan)]));
+        let plan_blob = HashedBlob { hash, bytes: Bytes::copy_from_slice(plan) };
+        let replication = self.store_blobs(blobs.into_iter().chain([plan_blob]));
         let pending =
             PendingSubmission { plan: hash, entry, replication, since: now, proposed: None };
         self.waiting.add(now, id, Awaited::Submission(key.clone()));
@@ -176,10 +178,10 @@ impl Gate {
     }
 
     /// Stores blobs on this gate, and returns the tracker for their replication.
-    fn store_blobs(&mut self, blobs: impl Iterator<Item = Bytes>) -> BlobReplication {
+    fn store_blobs(&mut self, blobs: impl Iterator<Item = HashedBlob>) -> BlobReplication {
         let mut hashes = BTreeSet::new();
-        for bytes in blobs {
-            let hash = self.blobs.insert(bytes.clone());
+        for HashedBlob { hash, bytes } in blobs {
+            self.blobs.insert_hashed(hash, bytes.clone());
             hashes.insert(hash);
             self.outputs.push(Output::StoreBlob { hash, bytes });
         }
@@ -269,8 +271,28 @@ impl Gate {
     }
 }
 
+/// A submitted file. It is hashed only once, because a large one keeps the gate's thread busy.
+struct HashedBlob {
+    hash: BlobHash,
+    bytes: Bytes,
+}
+
+impl HashedBlob {
+    fn new(bytes: Bytes) -> Self {
+        Self { hash: BlobHash::of(&bytes), bytes }
+    }
+
+    const fn len(&self) -> usize {
+        self.bytes.len()
+    }
+}
+
 /// Decodes a plan, and checks that its secrets and data files were submitted with it.
-fn validate_plan(bytes: &[u8], blobs: &[Bytes], secrets: &Secrets) -> Result<Plan, RequestError> {
+fn validate_plan(
+    bytes: &[u8],
+    blobs: &[HashedBlob],
+    secrets: &Secrets,
+) -> Result<Plan, RequestError> {
     if bytes.len() > PLAN_BYTES_MAX {
         let message =
             format!("the plan has {} bytes, but at most {PLAN_BYTES_MAX} are allowed", bytes.len());
@@ -286,12 +308,12 @@ fn validate_plan(bytes: &[u8], blobs: &[Bytes], secrets: &Secrets) -> Result<Pla
         return refuse(RequestErrorKind::BadPlan, message);
     }
 
-    if let Some(size) = blobs.iter().map(Bytes::len).find(|size| *size > DATA_BYTES_MAX) {
+    if let Some(size) = blobs.iter().map(HashedBlob::len).find(|size| *size > DATA_BYTES_MAX) {
         let message =
             format!("a data file has {size} bytes, but at most {DATA_BYTES_MAX} are allowed");
         return refuse(RequestErrorKind::BadPlan, message);
     }
-    let given: BTreeSet<_> = blobs.iter().map(|blob| BlobHash::of(blob)).collect();
+    let given: BTreeSet<_> = blobs.iter().map(|blob| blob.hash).collect();
     if let Some(missing) = plan.blobs().difference(&given).next() {
         let message = format!("the data file with the hash {missing} was not submitted");
         return refuse(RequestErrorKind::BadPlan, message);

@@ -257,7 +257,7 @@ impl<'n> Compiler<'n> {
             "json" => self.json(&bytes, file),
             "jsonl" => self.json_lines(&bytes, file),
             "lines" => self.lines(&bytes, file),
-            _ => self.table(bytes, file),
+            _ => self.table(&bytes, file),
         };
         self.ok_or_report(rows.map_err(|draft| draft.link("data")))
     }
