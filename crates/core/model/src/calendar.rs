@@ -133,8 +133,10 @@ pub fn parse_instant(text: &str) -> Option<u64> {
     let (fraction, zone) = rest.split_at(zone_start);
 
     // The fraction of a second is padded or truncated to three digits.
-    let fraction = if fraction.is_empty() { fraction } else { fraction.strip_prefix('.')? };
-    let millis = format!("{fraction:0<3}").get(..3)?.parse::<i64>().ok()?;
+    let millis = match fraction {
+        "" => 0,
+        _ => format!("{:0<3}", fraction.strip_prefix('.')?).get(..3)?.parse::<i64>().ok()?,
+    };
 
     let local_seconds = parse_date(date)? * 86_400 + parse_time_of_day(time)?;
     let seconds = local_seconds - parse_zone_minutes(zone)? * 60;

@@ -12,6 +12,8 @@ const IDENTIFIER_CHARS_MAX: usize = 50;
 const LABEL_CHARS_MAX: usize = 80;
 /// Number of letters and digits that are examined to decide whether a text is random.
 const RANDOMNESS_SAMPLE_MAX: usize = 256;
+/// A shorter text never looks random.
+const RANDOM_CHARS_MIN: usize = 8;
 
 /// Whether a value is a credential by its name or form. A short or readable `key` is an ID.
 pub(crate) fn is_credential(name: &str, value: &str) -> bool {
@@ -60,6 +62,9 @@ pub(crate) fn is_jwt(text: &str) -> bool {
 
 /// Whether a text looks like a generated ID or token, rather than words, a date, or a URL.
 pub(crate) fn looks_random(text: &str) -> bool {
+    if text.len() < RANDOM_CHARS_MIN {
+        return false;
+    }
     let has_only_token_characters =
         text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.~+/=%:".contains(&byte));
     if !has_only_token_characters || starts_with_date(text) || text.contains("://") {
@@ -78,7 +83,7 @@ pub(crate) fn looks_random(text: &str) -> bool {
     }
 
     if sample.iter().any(u8::is_ascii_digit) {
-        sample.len() >= 8 && switches >= 3 && switches * 6 >= sample.len()
+        sample.len() >= RANDOM_CHARS_MIN && switches >= 3 && switches * 6 >= sample.len()
     } else {
         // Letters alone need more evidence, because a name such as `getCurrentUser` switches too.
         sample.len() >= 16 && switches * 3 > sample.len()
@@ -97,13 +102,20 @@ pub(crate) fn is_id_segment(segment: &str) -> bool {
 
 /// Returns a path without its query, and with `:id` for each segment that looks like an ID.
 pub(crate) fn path_pattern(path: &str) -> String {
-    let segments = path.split('?').next().unwrap_or_default().split('/');
-    // The escapes of a word such as `été` look random.
-    let is_id =
-        |segment: &str| is_id_segment(percent_decoded(segment).as_deref().unwrap_or(segment));
-    let segments: Vec<&str> =
-        segments.map(|segment| if is_id(segment) { ":id" } else { segment }).collect();
-    segments.join("/")
+    let path = path.split('?').next().unwrap_or_default();
+
+    let mut pattern = String::with_capacity(path.len());
+    for (index, segment) in path.split('/').enumerate() {
+        // The escapes of a word such as `été` look random.
+        let decoded = if segment.contains('%') { percent_decoded(segment) } else { None };
+        let is_id = is_id_segment(decoded.as_deref().unwrap_or(segment));
+
+        if index > 0 {
+            pattern.push('/');
+        }
+        pattern += if is_id { ":id" } else { segment };
+    }
+    pattern
 }
 
 /// Splits a segment such as `issue12` into its word and its number. A version such as `v2` is too

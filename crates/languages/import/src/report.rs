@@ -134,18 +134,25 @@ impl Report {
     }
 
     fn add_note(&mut self, severity: Severity, place: &str, message: &str) {
+        // A log repeats the same few messages for thousands of lines, which then need no excerpt.
+        let index = self.note_index(message).unwrap_or_else(|| self.find_or_add(severity, message));
+
+        let note = &mut self.notes[index];
+        note.severity = note.severity.max(severity);
+        note.add_place(place);
+    }
+
+    /// Returns the index of the note for a message.
+    fn find_or_add(&mut self, severity: Severity, message: &str) -> usize {
         let mut message = excerpt(message);
         if self.notes.len() >= NOTES_MAX && self.note_index(&message).is_none() {
             message = OVERFLOW_MESSAGE.to_owned();
         }
 
-        let index = self.note_index(&message).unwrap_or_else(|| {
+        self.note_index(&message).unwrap_or_else(|| {
             self.notes.push(Note { severity, message, places: Vec::new(), unlisted: 0 });
             self.notes.len() - 1
-        });
-        let note = &mut self.notes[index];
-        note.severity = note.severity.max(severity);
-        note.add_place(place);
+        })
     }
 
     fn note_index(&self, message: &str) -> Option<usize> {

@@ -89,7 +89,7 @@ pub(super) struct Payload {
 impl Payload {
     /// Unwraps `TIME stdout F TEXT`, as containerd and CRI-O write it. `P` marks a partial line.
     pub(super) fn of_cri(line: &str) -> Option<Self> {
-        let (prefix, rest) = line.split_at(line.find(" std")?);
+        let (prefix, rest) = line.split_at(find_rare(line, " std")?);
         if prefix.contains('"') {
             return None;
         }
@@ -128,6 +128,11 @@ pub(super) fn has_docker_line_ends(file: &str) -> bool {
     file.contains(r#"\n","stream""#) || file.contains(r#"\n", "stream""#)
 }
 
+/// Like [`str::find`], for a text that few lines have. Only `contains` uses vector instructions.
+pub(super) fn find_rare(line: &str, text: &str) -> Option<usize> {
+    if line.contains(text) { line.find(text) } else { None }
+}
+
 fn text_of(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
@@ -142,12 +147,13 @@ fn text_of(value: &Value) -> Option<String> {
 
 /// Removes ANSI escape sequences, each of which ends with a letter.
 pub(super) fn without_colors(line: &str) -> Cow<'_, str> {
-    let Some((start, rest)) = line.split_once(ESCAPE_SEQUENCE_START) else {
+    if !line.contains(ESCAPE_SEQUENCE_START) {
         return Cow::Borrowed(line);
-    };
+    }
 
-    let mut plain = start.to_owned();
-    for piece in rest.split(ESCAPE_SEQUENCE_START) {
+    let mut pieces = line.split(ESCAPE_SEQUENCE_START);
+    let mut plain = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
         plain += piece.split_once(|c: char| c.is_ascii_alphabetic()).map_or("", |(_, text)| text);
     }
     Cow::Owned(plain)

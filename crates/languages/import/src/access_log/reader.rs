@@ -105,10 +105,10 @@ impl<'a> LogReader<'a> {
     }
 
     fn parse_text(&mut self, line: &str) -> Content {
-        if let Some((prefix, names)) = line.split_once(w3c::DIRECTIVE)
-            && !has_method(prefix)
+        if let Some(at) = envelope::find_rare(line, w3c::DIRECTIVE)
+            && !has_method(&line[..at])
         {
-            self.columns = Some(Columns::new(prefix, names));
+            self.columns = Some(Columns::new(&line[..at], &line[at + w3c::DIRECTIVE.len()..]));
             return Content::Other;
         }
 

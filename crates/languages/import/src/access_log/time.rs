@@ -4,6 +4,8 @@ use hyperscale_model::calendar::parse_instant;
 
 const MONTHS: [&str; 12] =
     ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
+const MONTH_NUMBERS: [&str; 12] =
+    ["01", "02", "03", "04", "05", "06", "07", "08", "09", "10", "11", "12"];
 /// A Unix time in 1973. Smaller numbers are more likely to be offsets or durations than dates.
 const DATE_SECONDS_MIN: u64 = 100_000_000;
 
@@ -25,8 +27,11 @@ impl Timestamp {
         let zone = rest.trim_start_matches(|c: char| c.is_ascii_digit());
         let fraction = rest.strip_suffix(zone)?;
 
-        let instant = parse_instant(&format!("{}T{clock}{}", iso_date(date)?, iso_zone(zone)?))?;
-        Some(Self { seconds: instant / 1_000, millis: millis_of(fraction) })
+        let mut iso = String::with_capacity("2026-05-01T12:00:00+02:00".len());
+        push_iso_date(&mut iso, date)?;
+        iso.extend(["T", clock]);
+        push_iso_zone(&mut iso, zone)?;
+        Some(Self { seconds: parse_instant(&iso)? / 1_000, millis: millis_of(fraction) })
     }
 
     /// Parses a Unix time. Its length shows whether it is in seconds or in a smaller unit.
@@ -50,22 +55,26 @@ impl Timestamp {
     }
 }
 
-fn iso_date(date: &str) -> Option<String> {
+fn push_iso_date(iso: &mut String, date: &str) -> Option<()> {
     let name = date.get(3..6)?;
     match MONTHS.iter().position(|month| *month == name) {
-        Some(index) => Some(format!("{}-{:02}-{}", date.get(7..)?, index + 1, date.get(..2)?)),
-        None => Some(date.replace('/', "-")),
+        Some(month) => iso.extend([date.get(7..)?, "-", MONTH_NUMBERS[month], "-", date.get(..2)?]),
+        None => iso.extend(date.chars().map(|c| if c == '/' { '-' } else { c })),
     }
+    Some(())
 }
 
-fn iso_zone(zone: &str) -> Option<String> {
+fn push_iso_zone(iso: &mut String, zone: &str) -> Option<()> {
     match zone.trim() {
-        "" | "Z" | "UTC" | "GMT" => Some("Z".to_owned()),
+        "" | "Z" | "UTC" | "GMT" => iso.push('Z'),
         offset => {
             let (hours, minutes) = offset.split_at_checked("+02".len())?;
-            Some(format!("{hours}:{:0>2}", minutes.trim_start_matches(':')))
+            let minutes = minutes.trim_start_matches(':');
+            let padding = "00".get(minutes.len()..).unwrap_or_default();
+            iso.extend([hours, ":", padding, minutes]);
         }
     }
+    Some(())
 }
 
 fn millis_of(fraction: &str) -> Option<u64> {
