@@ -19,6 +19,7 @@ mod on_error;
 mod pacing;
 mod prerequisite;
 pub(crate) mod retry;
+mod think_time;
 mod timers;
 mod transcribe;
 pub(crate) mod watchdog;
@@ -307,8 +308,14 @@ impl Vu {
 
     /// Sleeps for a think time, which is excluded from the next request's latency.
     pub fn pause(&mut self, time: Duration) -> impl Future<Output = ()> {
-        self.iteration.intended = self.iteration.intended.map(|intended| intended + time);
-        let end = clock::now() + time;
+        let mut end = clock::now() + time;
+        if let Some(intended) = &mut self.iteration.intended {
+            // The next request belongs to a schedule, so it must not be late.
+            *intended += time;
+        } else if let Some(job_time) = self.run.clock.job_time(end) {
+            end += think_time::delay_to_shared_wake_up(time, job_time, self.run.vus.active());
+        }
+
         self.end_listening(WaitEnd::Answered);
         let declared = self.declare_wait();
         async move {
