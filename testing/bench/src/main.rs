@@ -18,6 +18,7 @@ mod chart;
 mod clock;
 mod duel;
 mod failover;
+mod files;
 mod fleet;
 mod http;
 mod instructions;
@@ -100,6 +101,8 @@ const BENCHES: &[(&str, &str, Bench)] = &[
     ("ftp", "CPU of a download of 10 KB with FTP, beside curl", transfers::ftp),
     ("ssh", "the same with SFTP and SCP, beside sftp and scp", transfers::ssh),
     ("start", "from exec to the first request", start::start),
+    ("csv", "CPU of starting a test with a million rows, beside Python's csv", files::csv),
+    ("access-log", "CPU of importing a log of a million lines", files::access_log),
     ("memory", "memory of users", memory::users),
     ("growth", "memory after ten times as many requests", memory::growth),
     ("rate", "the highest rate that is met, and how late starts are", accuracy::rate),
@@ -117,6 +120,8 @@ const BENCHES: &[(&str, &str, Bench)] = &[
     ),
     ("scripts", "CPU and memory of k6 scripts, beside k6", scripts::scripts),
     ("paced", "CPU of a script at a rate, with think time, and saturated, beside k6", paced::paced),
+    ("paced-floor", "CPU of a URL at a rate, beside a loop in C", paced::floor),
+    ("paced-cores", "the same as `paced`, with all cores for both tools", paced::on_all_cores),
     ("locust", "CPU, memory, and latency of a locustfile, beside Locust", locust::locust),
     (
         "added-latency",

@@ -1,4 +1,5 @@
 //! The cost of one script at an arrival rate, with think time, and at full speed, compared with k6.
+//! A URL at the same rate is compared with a loop in C, which is the limit for any tool.
 //!
 //! The cost is the CPU time of the whole process, divided by the requests that nginx received. A
 //! tool therefore gets no credit for iterations that it drops.
@@ -7,8 +8,9 @@ use std::process::Command;
 
 use anyhow::Context as _;
 
-use crate::duel::print_rounds;
+use crate::duel::{Side, duel, print_rounds};
 use crate::process::{Core, hyperscale, is_installed, run};
+use crate::stack::loop_of;
 use crate::{Effort, nginx, reading};
 
 const SCRIPT: &str = "
@@ -32,7 +34,11 @@ export default function () {
 
 /// The script's loads, with their durations in seconds. Paced loads run longer, so that the start
 /// of the process does not dominate their CPU time.
-const LOADS: [(&str, u32); 3] = [("rate", 15), ("think", 15), ("saturated", 5)];
+const LOADS: [(&str, u32); 3] =
+    [("rate", PACED_SECONDS), ("think", PACED_SECONDS), ("saturated", 5)];
+const PACED_SECONDS: u32 = 15;
+/// Requests per second of the URL, which is also the rate in the script.
+const RATE: u32 = 2_000;
 
 /// One tool's results, with an entry for each round.
 #[derive(Debug, Default)]
@@ -42,9 +48,14 @@ struct Costs {
 }
 
 impl Costs {
-    fn measure_round(&mut self, command: &mut Command, url: &str) -> anyhow::Result<()> {
+    fn measure_round(
+        &mut self,
+        command: &mut Command,
+        url: &str,
+        core: Core,
+    ) -> anyhow::Result<()> {
         let before = nginx::request_count(url)?;
-        let (_, used) = run(command, Core::Last)?;
+        let (_, used) = run(command, core)?;
         // The second query counts itself.
         let requests = f64::from(nginx::request_count(url)? - before - 1);
         anyhow::ensure!(requests > 0.0, "nginx received no requests from {command:?}");
@@ -62,6 +73,37 @@ impl Costs {
 }
 
 pub(crate) fn paced(effort: Effort) -> anyhow::Result<()> {
+    compare_with_k6("paced", effort, Core::Last)
+}
+
+/// Both tools choose their own number of threads, and share the machine with nginx.
+pub(crate) fn on_all_cores(effort: Effort) -> anyhow::Result<()> {
+    compare_with_k6("paced_cores", effort, Core::Any)
+}
+
+/// `hyperscale run URL --rps`, beside a client that makes only the system calls.
+pub(crate) fn floor(effort: Effort) -> anyhow::Result<()> {
+    let directory = tempfile::tempdir().context("a directory for the loop")?;
+    let Some((_nginx, url)) = reading::serve(directory.path())? else { return Ok(()) };
+    let port = url.trim_end_matches('/').rsplit(':').next().context("the port of nginx")?;
+    let seconds = effort.choose(1, PACED_SECONDS);
+    let requests = RATE * seconds;
+
+    let constants = format!("enum {{ PORT = {port}, RATE = {RATE}, REQUESTS = {requests} }};\n");
+    let source = constants + include_str!("paced_floor.c");
+    let theirs = loop_of(directory.path(), "c", &source, requests)?;
+
+    let mut command = hyperscale()?;
+    command.args(["run", &url, "--quiet", "--cores=1"]);
+    command.args([format!("--rps={RATE}"), format!("--duration={seconds}s")]);
+    if effort != Effort::Quick {
+        // Dropped requests must not make the others look cheap.
+        command.env("HYPERSCALE_MAX_MISSING", "1%");
+    }
+    duel("paced_floor", effort, Side { command, count: Some(requests) }, theirs)
+}
+
+fn compare_with_k6(name: &str, effort: Effort, core: Core) -> anyhow::Result<()> {
     let directory = tempfile::tempdir().context("a directory for the script")?;
     let Some((_nginx, url)) = reading::serve(directory.path())? else { return Ok(()) };
     let script = directory.path().join("paced.js");
@@ -74,20 +116,23 @@ pub(crate) fn paced(effort: Effort) -> anyhow::Result<()> {
             format!("--env=DURATION={}s", effort.choose(1, seconds)),
         ];
         let mut our_command = hyperscale()?;
-        our_command.args(["run", "--quiet", "--cores=1"]).args(&variables).arg(&script);
+        our_command.args(["run", "--quiet"]).args(&variables).arg(&script);
+        if core != Core::Any {
+            our_command.arg("--cores=1");
+        }
         let mut k6_command = Command::new("k6");
         k6_command.args(["run", "--quiet", "--no-usage-report"]).args(&variables).arg(&script);
 
         let mut ours = Costs::default();
         let mut theirs = Costs::default();
         for _ in 0..effort.rounds() {
-            ours.measure_round(&mut our_command, &url)?;
+            ours.measure_round(&mut our_command, &url, core)?;
             if is_installed("k6") {
-                theirs.measure_round(&mut k6_command, &url)?;
+                theirs.measure_round(&mut k6_command, &url, core)?;
             }
         }
 
-        print_comparison(&format!("paced_{load}"), &ours, &theirs);
+        print_comparison(&format!("{name}_{load}"), &ours, &theirs);
     }
     Ok(())
 }

@@ -12,7 +12,7 @@ use anyhow::Context as _;
 use crate::Effort;
 use crate::clock::{now, sleep, until};
 use crate::duel::{Side, duel};
-use crate::process::{Core, Running, Target, hyperscale, resident_kib, run, spawn};
+use crate::process::{Core, Running, Target, hyperscale, is_installed, resident_kib, run, spawn};
 
 const GET: &str = "import http from 'k6/http'; import { check } from 'k6';\n\
     export default function () { const res = http.get(`${__ENV.TARGET}/json`); check(res, { ok: (r) => r.status === 200 }); }\n";
@@ -102,14 +102,32 @@ pub(crate) fn scripts(effort: Effort) -> anyhow::Result<()> {
         duel(&format!("script_{name}"), effort, ours, theirs)?;
     }
     println!("figure script_1000_vus.started {} ms", start_time(&write("start.js", START)?)?);
-    let script = write("wait.js", WAIT)?;
-    let (few, _) = waiting(&script, 10)?;
-    for vus in [1_000, 10_000].into_iter().filter(|vus| *vus <= effort.choose(1_000, 10_000)) {
-        let (many, started) = waiting(&script, vus)?;
+    memory(&write("wait.js", WAIT)?, effort)
+}
+
+/// The memory of VUs that have a connection, beside that of k6.
+fn memory(script: &Path, effort: Effort) -> anyhow::Result<()> {
+    let vus = effort.choose(1_000, 10_000);
+    for tool in ["hyperscale", "k6"] {
+        let command = || -> anyhow::Result<Command> {
+            let (mut command, flag) = match tool {
+                "k6" => (Command::new(tool), "--no-usage-report"),
+                _ => (hyperscale()?, "--cores=1"),
+            };
+            command.args(["run", flag]);
+            Ok(command)
+        };
+        if tool == "k6" && !is_installed(tool) {
+            continue;
+        }
+
+        let (few, _) = waiting(command()?, script, 10)?;
+        let (many, started) = waiting(command()?, script, vus)?;
         #[expect(clippy::cast_precision_loss, reason = "a few digits are shown")]
         let each = many.saturating_sub(few) as f64 / f64::from(vus - 10);
-        println!("figure script_{vus}_vus.each {each:.1} KiB");
-        println!("figure script_{vus}_vus.connected {} ms", started.as_millis());
+        println!("figure script_{vus}_vus.{tool}.total {} MiB", many / 1_024);
+        println!("figure script_{vus}_vus.{tool}.each {each:.1} KiB");
+        println!("figure script_{vus}_vus.{tool}.connected {} ms", started.as_millis());
     }
     Ok(())
 }
@@ -139,10 +157,9 @@ fn start_time(script: &Path) -> anyhow::Result<f64> {
 }
 
 /// Resident memory in KiB once all VUs have a connection, and the time from exec until then.
-fn waiting(script: &Path, vus: u32) -> anyhow::Result<(u64, Duration)> {
+fn waiting(mut command: Command, script: &Path, vus: u32) -> anyhow::Result<(u64, Duration)> {
     let target = Target::start(false)?;
-    let mut command = hyperscale()?;
-    command.args(["run", "--quiet", "--cores", "1", "-d", "60s", "--vus", &vus.to_string()]);
+    command.args(["--quiet", "-d", "60s", "--vus", &vus.to_string()]);
     command.args(["-e", &format!("TARGET={}", target.url)]).arg(script);
     command.stdout(Stdio::null()).stderr(Stdio::null());
     let start = now();
