@@ -233,8 +233,8 @@ pub(crate) struct TimerArgs {
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = values::duration,
           env = "HYPERSCALE_JOB_SILENCE")]
     pub(crate) job_silence: Duration,
-    /// How long a gate or manager may be unreachable before a spare node takes over its vote
-    /// [default: never for gates]
+    /// How long a gate may be unreachable before a spare gate takes over its vote
+    /// [default: never]
     #[arg(long, value_name = "DURATION", value_parser = values::duration, env = "HYPERSCALE_REAP_VOTERS_AFTER")]
     pub(crate) reap_voters_after: Option<Duration>,
 }
