@@ -32,6 +32,7 @@ mod selection;
 mod servers;
 mod shared_noise;
 mod shares;
+mod slices;
 mod spread;
 mod step_names;
 mod test_differences;
@@ -380,7 +381,7 @@ fn main_change<'a>(
     let first = *selected.first()?;
 
     // Of two builds, the paired latencies are known far more precisely than any other time.
-    let is_paired = |change: &&Change| change.interval.is_some();
+    let is_paired = |change: &&Change| change.interval.is_some() && timed_subject(change).is_some();
     if first.unit == Unit::SECONDS && selected.iter().any(is_paired) {
         selected.retain(is_paired);
     } else if timed_subject(first).is_none() {

@@ -1,8 +1,8 @@
 //! The comparison of a run that has sent its load to two builds.
 //!
 //! The metrics of the old build are nested in those of the run. This module turns them into a result
-//! of their own, so that the rules for two runs apply. Only the latencies of steps get [`paired`]
-//! rules.
+//! of their own, so that the rules for two runs apply. Only the times of steps and iterations get
+//! [`paired`] rules.
 
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use hyperscale_model::{Outcome, Verdict};
 use hyperscale_plan::{ComparisonTerms, Plan};
 
 use super::measured::{ComparedRun, RunLatencies, RunPair};
+use super::metrics::iteration_tolerance;
 use super::noise::Percentile;
 use super::paired::{self, SliceRatios};
 use super::percentiles::{self, PercentileResult};
@@ -149,9 +150,11 @@ fn compare(old: &OldBuild, new: &JobResult, terms: &ComparisonTerms) -> Comparis
     runs[0].steps.retain(|step, _| !changed_responses.contains_key(step));
 
     let mut latencies = percentiles::compare_steps(&runs, Some(tolerance), &[]);
-    SliceRatios::of([&old.run, new], &pair.renames).revise_medians(&mut latencies, range);
+    SliceRatios::of_steps([&old.run, new], &pair.renames).revise_medians(&mut latencies, range);
     let Differences { mut changes, mut mismatches } =
         differences(&runs, &latencies, range.max, range, Spread::default());
+    SliceRatios::of_iterations([&old.run, new])
+        .revise_iterations(&mut changes, iteration_tolerance(&old.run.summary, range));
     if !changed_responses.is_empty() {
         let is_of_step = |change: &Change| latencies.iter().any(|it| it.change.name == change.name);
         changes.retain(|change| change.unit != Unit::SECONDS || is_of_step(change));

@@ -21,6 +21,19 @@ const SERIES_MAX: usize = 20;
 /// A series in the baseline and in the new run.
 type Pair<'a> = [&'a MetricSummary; 2];
 
+/// The name of the iterations of one workflow, or of all.
+pub(super) fn iterations_name(workflow: Option<&str>) -> String {
+    workflow.map_or_else(|| "iterations".to_owned(), |name| format!("iterations of {name}"))
+}
+
+/// Each request of an iteration may use up the absolute tolerance.
+#[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+pub(super) fn iteration_tolerance(baseline: &Summary, tolerance: ToleranceRange) -> ToleranceRange {
+    let totals = &baseline.totals;
+    let requests = (totals.requests as f64 / totals.iterations.max(1) as f64).max(1.0);
+    ToleranceRange { seconds: tolerance.seconds * requests, ..tolerance }
+}
+
 /// Compares the durations of the iterations of each workflow.
 pub(super) fn iteration_changes(
     runs: &[RunLatencies<'_>; 2],
@@ -33,17 +46,11 @@ pub(super) fn iteration_changes(
         pairs.retain(|[_, new]| !new.tags.is_empty());
     }
 
-    // Each request of an iteration may use up the absolute tolerance.
-    let totals = &summaries[0].totals;
-    let requests = (totals.requests as f64 / totals.iterations.max(1) as f64).max(1.0);
-    let tolerance = ToleranceRange { seconds: tolerance.seconds * requests, ..tolerance };
+    let tolerance = iteration_tolerance(summaries[0], tolerance);
 
     let mut changes = Vec::new();
     for [old, new] in pairs {
-        let name = match new.tags.get("workflow") {
-            Some(workflow) => format!("iterations of {workflow}"),
-            None => "iterations".to_owned(),
-        };
+        let name = iterations_name(new.tags.get("workflow").map(String::as_str));
         let series = ComparedSeries { name, runs, old, new, better: Better::Lower, tolerance };
         changes.extend(series.percentile_changes());
     }

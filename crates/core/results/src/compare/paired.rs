@@ -16,12 +16,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hyperscale_metrics::{Histogram, StepStats};
+use hyperscale_metrics::Histogram;
 
 use super::interval::critical_t;
-use super::measured::SLICES;
-use super::noise::Percentile;
 use super::percentiles::PercentileResult;
+use super::slices::{Times, iteration_durations, slices, step_latencies};
 use super::tolerance::ToleranceRange;
 use crate::statistics::TrimmedMean;
 use crate::{Change, Interval, JobResult, SeriesPoint, length, short_percent};
@@ -61,26 +60,26 @@ impl Measure {
         }
     }
 
-    const fn name(self) -> &'static str {
+    const fn adjective(self) -> &'static str {
         match self {
-            Self::Typical => "typical latency",
-            Self::BestCase => "best-case latency",
+            Self::Typical => "typical",
+            Self::BestCase => "best-case",
         }
     }
 }
 
-/// The latencies of each step, for the slices in which it has succeeded in both builds.
-pub(super) struct SliceRatios(BTreeMap<String, StepRatios>);
+/// The ratios of the times of steps or iterations, for the slices in which both builds have some.
+pub(super) struct SliceRatios(BTreeMap<String, Ratios>);
 
 #[derive(Default)]
-struct StepRatios {
+struct Ratios {
     /// For each measure, the logarithms of the slices' ratios.
     logarithms: [Vec<f64>; Measure::ALL.len()],
-    /// All latencies of the old build.
+    /// All times of the old build.
     old: Histogram,
 }
 
-impl StepRatios {
+impl Ratios {
     fn add_slice(&mut self, old: &Histogram, new: &Histogram) {
         for measure in Measure::ALL {
             if let Some((before, after)) = measure.of(old).zip(measure.of(new)) {
@@ -90,47 +89,48 @@ impl StepRatios {
         self.old.merge_dense(old);
     }
 
-    /// The change that replaces that of the step's median. Returns `None` if there are too few slices.
+    /// The change that replaces that of a median, or `None` if there are too few slices. `subject` is
+    /// what the measure's adjective describes, such as `latency of main/pay`.
     fn change(
         &self,
-        measure: Measure,
-        median: &PercentileResult,
+        median: &Change,
+        subject: &str,
         range: ToleranceRange,
         steps: usize,
     ) -> Option<Change> {
-        let logarithms = &self.logarithms[measure as usize];
-        let rise = TrimmedMean::of(logarithms).filter(|_| logarithms.len() >= PAIRS_MIN)?;
-        let name = format!("{} of {}", measure.name(), median.step);
-        let change = Change { name, before: measure.of(&self.old)?, ..median.change.clone() };
-        Some(classify(change, &rise, range, steps * Measure::ALL.len()))
+        let [typical, best_case] = Measure::ALL.map(|measure| {
+            let logarithms = &self.logarithms[measure as usize];
+            let rise = TrimmedMean::of(logarithms).filter(|_| logarithms.len() >= PAIRS_MIN)?;
+            let name = format!("{} {subject}", measure.adjective());
+            let change = Change { name, before: measure.of(&self.old)?, ..median.clone() };
+            Some(classify(change, &rise, range, steps * Measure::ALL.len()))
+        });
+
+        let typical = typical?;
+        Some(best_case.filter(|it| best_case_decides(it, &typical, range)).unwrap_or(typical))
     }
 }
 
 impl SliceRatios {
-    /// The series of both builds have the same points. `renames` gives steps their common names.
-    pub(super) fn of(builds: [&JobResult; 2], renames: &[BTreeMap<String, String>; 2]) -> Self {
-        let [old, new] = builds;
-        let warmup_end_ms = new.warmup_end_ms();
-        let is_measured =
-            |point: &SeriesPoint| point.at_ms >= warmup_end_ms && point.stats.requests() > 0;
-        let both: Vec<[&SeriesPoint; 2]> = std::iter::zip(&old.series, &new.series)
-            .map(<[_; 2]>::from)
-            .filter(|points| points.iter().any(|point| is_measured(point)))
-            .collect();
+    /// `renames` gives steps their common names.
+    pub(super) fn of_steps(
+        builds: [&JobResult; 2],
+        renames: &[BTreeMap<String, String>; 2],
+    ) -> Self {
+        Self::of(builds, |side, points| step_latencies(builds[side], points, &renames[side]))
+    }
 
-        // One build may end before the other, and the later points would make up empty slices.
-        let end = both.iter().rposition(|points| points.iter().all(|point| is_measured(point)));
-        let both = &both[..end.map_or(0, |last| last + 1)];
+    pub(super) fn of_iterations(builds: [&JobResult; 2]) -> Self {
+        Self::of(builds, |_, points| iteration_durations(points))
+    }
 
-        let mut ratios = BTreeMap::<String, StepRatios>::new();
-        for slice in 0..SLICES {
-            let points = &both[slice * both.len() / SLICES..(slice + 1) * both.len() / SLICES];
-            let [before, after] = [0, 1].map(|side: usize| {
-                latencies(builds[side], points.iter().map(|pair| pair[side]), &renames[side])
-            });
-            for (step, latency) in after {
-                if let Some(old) = before.get(&step).filter(|_| !latency.is_empty()) {
-                    ratios.entry(step).or_default().add_slice(old, &latency);
+    fn of(builds: [&JobResult; 2], times_of: impl Fn(usize, &[&SeriesPoint]) -> Times) -> Self {
+        let mut ratios = BTreeMap::<String, Ratios>::new();
+        for slice in slices(builds) {
+            let [before, after] = [0, 1].map(|side| times_of(side, &slice[side]));
+            for (name, times) in after {
+                if let Some(old) = before.get(&name).filter(|_| !times.is_empty()) {
+                    ratios.entry(name).or_default().add_slice(old, &times);
                 }
             }
         }
@@ -141,15 +141,28 @@ impl SliceRatios {
     pub(super) fn revise_medians(&self, results: &mut [PercentileResult], range: ToleranceRange) {
         let steps = results.iter().filter(|result| result.is_frequent_median()).count();
 
-        for result in results.iter_mut().filter(|result| result.percentile == Percentile::P50) {
-            if result.has_enough_requests
-                && let Some(ratios) = self.0.get(&result.step)
-                && let [Some(typical), best_case] =
-                    Measure::ALL.map(|measure| ratios.change(measure, result, range, steps))
+        for result in results.iter_mut().filter(|result| result.is_frequent_median()) {
+            let subject = format!("latency of {}", result.step);
+            if let Some(ratios) = self.0.get(&result.step)
+                && let Some(change) = ratios.change(&result.change, &subject, range, steps)
             {
-                let best_case = best_case.filter(|it| best_case_decides(it, &typical, range));
-                result.change = best_case.unwrap_or(typical);
+                result.change = change;
                 result.tolerance = range.max;
+            }
+        }
+    }
+
+    /// Replaces the comparison of the median of iterations by a paired one. Their steps decide whether
+    /// a regression is ruled out, so only a change that stands out keeps its interval.
+    pub(super) fn revise_iterations(&self, changes: &mut [Change], range: ToleranceRange) {
+        for median in changes {
+            if let Some(name) = median.name.strip_prefix("p50 of ")
+                && let Some(ratios) = self.0.get(name)
+                && let Some(change) =
+                    ratios.change(median, &format!("duration of {name}"), range, self.0.len())
+            {
+                let interval = change.interval.filter(|_| change.is_real || change.is_suspect);
+                *median = Change { interval, ..change };
             }
         }
     }
@@ -169,21 +182,6 @@ fn best_case_decides(best_case: &Change, typical: &Change, range: ToleranceRange
             && typical_rise_max <= TYPICAL_TOLERANCE_FACTOR * allowed;
         typical.is_uncertain && is_only_noisy && !best_case.is_uncertain
     }
-}
-
-/// The latencies of each step's successful requests in some points.
-fn latencies<'a>(
-    run: &JobResult,
-    points: impl Iterator<Item = &'a SeriesPoint>,
-    renames: &BTreeMap<String, String>,
-) -> BTreeMap<String, Histogram> {
-    let mut steps = BTreeMap::<String, StepStats<Histogram>>::new();
-    for (step, part, stats) in points.flat_map(|point| point.stats.steps_and_parts()) {
-        let name = run.plan.names().step_or_part(step, part);
-        let name = renames.get(&name).cloned().unwrap_or(name);
-        steps.entry(name).or_default().merge(stats);
-    }
-    steps.into_iter().map(|(name, stats)| (name, stats.success_latency())).collect()
 }
 
 /// Completes a change that has its name, its unit, and the old build's value. `rise` is a logarithm.

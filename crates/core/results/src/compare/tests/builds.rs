@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Histogram, OldBuildStats, Recorder, Sample, SparseHistogram, Stats, StepIndex,
+    DatacenterMetrics, FlowMetric, Histogram, MetricKind, OldBuildStats, Recorder, Sample,
+    SeriesKey, SparseHistogram, Stats, StepIndex, Tags, Unit,
 };
 use hyperscale_model::{Outcome, SplitMix, Verdict};
 use hyperscale_plan::{ComparisonTerms, Secrets};
@@ -11,7 +12,7 @@ use hyperscale_plan::{ComparisonTerms, Secrets};
 use self::Noise::{Jitter, Waits};
 use crate::compare::compare_builds;
 use crate::summary::{steps_of, totals_of};
-use crate::{Comparison, JobResult, SeriesPoint, sample};
+use crate::{Comparison, JobResult, MetricSummary, SeriesPoint, sample};
 
 /// How a build responds to the second of two steps.
 #[derive(Clone, Copy)]
@@ -21,9 +22,12 @@ struct Pay {
     slowed: f64,
     outcome: Outcome,
     status: u16,
+    /// The seconds that an iteration spends outside of its requests.
+    waiting: f64,
 }
 
-const USUAL: Pay = Pay { slowdown: 1.0, slowed: 1.0, outcome: Outcome::Ok, status: 200 };
+const USUAL: Pay =
+    Pay { slowdown: 1.0, slowed: 1.0, outcome: Outcome::Ok, status: 200, waiting: 0.0 };
 const REFUSING: Pay = Pay { slowdown: 0.1, outcome: Outcome::Http5xx, status: 503, ..USUAL };
 
 /// What delays single requests, and so does not cancel between the builds.
@@ -48,8 +52,13 @@ impl Noise {
 /// One second of 20 iterations.
 fn second(pay: Pay, machine: f64, noise: Noise, random: &mut SplitMix) -> Stats<SparseHistogram> {
     let mut recorder = Recorder::new(2, 0);
+    let metric = FlowMetric::IterationDuration.name().to_owned();
+    let key = SeriesKey { metric, tags: Tags::default(), unit: Unit::SECONDS };
+    let durations = recorder.series(key, MetricKind::Distribution);
+
     for iteration in 0..20 {
-        for (step, Pay { slowdown, slowed, outcome, status }) in [(0, USUAL), (1, pay)] {
+        let mut duration = pay.waiting;
+        for (step, Pay { slowdown, slowed, outcome, status, .. }) in [(0, USUAL), (1, pay)] {
             let slowdown = if f64::from(iteration) < 20.0 * slowed { slowdown } else { 1.0 };
             let latency = Duration::from_secs_f64(0.02 * slowdown * machine * noise.factor(random));
             let sample = Sample {
@@ -64,7 +73,9 @@ fn second(pay: Pay, machine: f64, noise: Noise, random: &mut SplitMix) -> Stats<
                 bytes_out: 100,
             };
             recorder.request(StepIndex(step), &sample);
+            duration += latency.as_secs_f64();
         }
+        recorder.record(durations, Duration::ZERO, duration);
         recorder.iteration(false);
     }
     recorder.take()
@@ -96,7 +107,8 @@ fn run([old, new]: [Pay; 2], noise: Noise, seed: u64, accepted: &[&str]) -> JobR
     summary.totals = totals_of(&totals);
     summary.steps = steps_of(&result.plan, &totals, |_| Duration::from_secs(40));
     summary.checks.clear();
-    summary.metrics.clear();
+    let scope = DatacenterMetrics { datacenter: "", stats: &totals, vus: 0 };
+    summary.metrics = MetricSummary::all(&result.plan, scope, Duration::from_secs(40));
 
     let by_due = result.series.clone();
     compare_builds(&mut result, &by_due);
@@ -146,6 +158,17 @@ fn the_fastest_requests_let_no_step_pass_whose_typical_latency_is_unknown() {
         let result = run([USUAL, USUAL], Waits(1_000_000.0), seed, &[]);
 
         assert_eq!(result.summary.verdict, Verdict::Inconclusive, "{seed}");
+    }
+}
+
+#[test]
+fn iterations_are_paired_like_their_steps() {
+    for seed in 0..10 {
+        let result = run([USUAL, Pay { waiting: 0.008, ..USUAL }], Jitter(0.2), seed, &[]);
+
+        let headline = &comparison(&result).headline;
+
+        assert!(headline.starts_with("WORSE: typical duration of iterations rose"), "{headline}");
     }
 }
 
