@@ -5,11 +5,9 @@ use std::path::Path;
 use anyhow::Context as _;
 
 /// The ratio of each bar, and its label. The labels need no escaping.
-const BARS: [(&str, &str); 12] = [
+const BARS: [(&str, &str); 10] = [
     ("nginx.cpu_wrk", "HTTP/1.1, against wrk"),
     ("http2.cpu_h2load", "HTTP/2, against h2load"),
-    ("postgres.cpu_pgbench", "PostgreSQL, against pgbench"),
-    ("nats.cpu_libnats", "NATS, against its C client"),
     ("paced_rate.cpu_k6", "script: 2,000/s, against k6"),
     ("paced_think.cpu_k6", "script: think time, against k6"),
     ("script_get.cpu_k6", "script: get and check, against k6"),
