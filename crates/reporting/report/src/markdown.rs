@@ -84,7 +84,8 @@ fn titled_list(title: &str, lines: &[String]) -> Option<String> {
 
 /// The comparison of two builds: each step's paired latency, and any other metric that stands out.
 fn builds_section(comparison: &Comparison) -> Vec<String> {
-    let is_notable = |it: &&Change| it.interval.is_some() || it.is_real || it.is_suspect;
+    let is_notable =
+        |change: &&Change| change.interval.is_some() || change.is_real || change.is_suspect;
     let rows = comparison.changes.iter().filter(is_notable).map(change_row);
     let head =
         "| | Metric | Old build | New build | Change | 90 % interval |\n|---|---|--:|--:|--:|--:|";

@@ -156,7 +156,8 @@ fn compare(old: &OldBuild, new: &JobResult, terms: &ComparisonTerms) -> Comparis
     SliceRatios::of_iterations([&old.run, new])
         .revise_iterations(&mut changes, iteration_tolerance(&old.run.summary, range));
     if !changed_responses.is_empty() {
-        let is_of_step = |change: &Change| latencies.iter().any(|it| it.change.name == change.name);
+        let is_of_step =
+            |change: &Change| latencies.iter().any(|step| step.change.name == change.name);
         changes.retain(|change| change.unit != Unit::SECONDS || is_of_step(change));
     }
     let has_only_other_responses = latencies.is_empty() && !changed_responses.is_empty();
@@ -242,7 +243,8 @@ fn uncertainty(
     let warmup_ms = new.after_warmup.as_ref().map_or(0, |after| after.warmup_ms);
     let measured = Duration::from_millis(new.duration_ms.saturating_sub(warmup_ms));
 
-    let medians: Vec<_> = latencies.iter().filter(|it| it.percentile == Percentile::P50).collect();
+    let medians: Vec<_> =
+        latencies.iter().filter(|step| step.percentile == Percentile::P50).collect();
     paired::undecided_reason(changes, range, measured)
         .or_else(|| Some(Uncertainty::of_metrics(runs, &medians, changes)?.about_builds()))
 }

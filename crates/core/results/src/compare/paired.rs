@@ -56,7 +56,7 @@ impl Measure {
     fn of(self, latencies: &Histogram) -> Option<f64> {
         match self {
             Self::Typical => latencies.geometric_mean(),
-            Self::BestCase => latencies.interpolated(BEST_CASE_PERCENT).filter(|it| *it > 0.0),
+            Self::BestCase => latencies.interpolated(BEST_CASE_PERCENT).filter(|p5| *p5 > 0.0),
         }
     }
 
@@ -107,7 +107,8 @@ impl Ratios {
         });
 
         let typical = typical?;
-        Some(best_case.filter(|it| best_case_decides(it, &typical, range)).unwrap_or(typical))
+        let deciding = best_case.filter(|best_case| best_case_decides(best_case, &typical, range));
+        Some(deciding.unwrap_or(typical))
     }
 }
 
