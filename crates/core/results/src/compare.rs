@@ -27,6 +27,7 @@ mod noise;
 mod outliers;
 mod paired;
 mod percentiles;
+mod queues;
 mod responses;
 mod selection;
 mod servers;

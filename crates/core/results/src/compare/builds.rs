@@ -150,7 +150,8 @@ fn compare(old: &OldBuild, new: &JobResult, terms: &ComparisonTerms) -> Comparis
     runs[0].steps.retain(|step, _| !changed_responses.contains_key(step));
 
     let mut latencies = percentiles::compare_steps(&runs, Some(tolerance), &[]);
-    SliceRatios::of_steps([&old.run, new], &pair.renames).revise_medians(&mut latencies, range);
+    let step_ratios = SliceRatios::of_steps([&old.run, new], &pair.renames);
+    step_ratios.revise_medians(&mut latencies, range);
     let Differences { mut changes, mut mismatches } =
         differences(&runs, &latencies, range.max, range, Spread::default());
     SliceRatios::of_iterations([&old.run, new])
@@ -166,7 +167,8 @@ fn compare(old: &OldBuild, new: &JobResult, terms: &ComparisonTerms) -> Comparis
     let inconclusive = match given {
         Err(error) => Some(format!("the tolerance is invalid: {error}")),
         Ok(_) => mixed_up_servers(&old.run.summary, &new.summary, &terms.servers)
-            .or_else(|| flaw(old, &new.summary, &changes)),
+            .or_else(|| flaw(old, &new.summary, &changes))
+            .or_else(|| overload(&step_ratios)),
     };
     let has_regression = changes.iter().any(Change::is_regression);
     let inconclusive = inconclusive.or_else(|| {
@@ -230,6 +232,15 @@ fn flaw(old: &OldBuild, new: &Summary, changes: &[Change]) -> Option<String> {
         None => None,
     };
     old.flaw(new).or(of_new_build)
+}
+
+/// The reason why the latencies say more about queues than about the builds.
+fn overload(step_ratios: &SliceRatios) -> Option<String> {
+    let queue = step_ratios.queue_of_old_build()?;
+    Some(format!(
+        "{OLD_BUILD} probably could not keep up: {queue}; lower the load, or set a `warmup` if it \
+         was slow only at the start"
+    ))
 }
 
 /// The reason why a regression is not ruled out.

@@ -20,6 +20,7 @@ use hyperscale_metrics::Histogram;
 
 use super::interval::critical_t;
 use super::percentiles::PercentileResult;
+use super::queues::{OldSlice, queue_in_words};
 use super::slices::{Times, iteration_durations, slices, step_latencies};
 use super::tolerance::ToleranceRange;
 use crate::statistics::TrimmedMean;
@@ -77,6 +78,7 @@ struct Ratios {
     logarithms: [Vec<f64>; Measure::ALL.len()],
     /// All times of the old build.
     old: Histogram,
+    old_slices: Vec<OldSlice>,
 }
 
 impl Ratios {
@@ -86,7 +88,11 @@ impl Ratios {
                 self.logarithms[measure as usize].push((after / before).ln());
             }
         }
+
         self.old.merge_dense(old);
+        if let [Some(typical), Some(best_case)] = Measure::ALL.map(|measure| measure.of(old)) {
+            self.old_slices.push(OldSlice { requests: old.len(), typical, best_case });
+        }
     }
 
     /// The change that replaces that of a median, or `None` if there are too few slices. `subject` is
@@ -136,6 +142,14 @@ impl SliceRatios {
             }
         }
         Self(ratios)
+    }
+
+    /// Describes the first step for which the old build had a queue.
+    pub(super) fn queue_of_old_build(&self) -> Option<String> {
+        self.0.iter().find_map(|(step, ratios)| {
+            let rise = TrimmedMean::of(&ratios.logarithms[Measure::Typical as usize])?;
+            queue_in_words(step, &ratios.old_slices, rise.standard_error)
+        })
     }
 
     /// Replaces the comparison of each frequent step's median by a paired one.

@@ -82,7 +82,18 @@ fn second(pay: Pay, machine: f64, noise: Noise, random: &mut SplitMix) -> Stats<
 }
 
 /// A run of 40 s with a tolerance of 5%. The machine is up to three times slower in each second.
-fn run([old, new]: [Pay; 2], noise: Noise, seed: u64, accepted: &[&str]) -> JobResult {
+fn run(builds: [Pay; 2], noise: Noise, seed: u64, accepted: &[&str]) -> JobResult {
+    run_with_delays(builds, noise, seed, accepted, |_| [1.0; 2])
+}
+
+/// `delays` gives the factors by which each build is slower still, by the number of the second.
+fn run_with_delays(
+    [old, new]: [Pay; 2],
+    noise: Noise,
+    seed: u64,
+    accepted: &[&str],
+    delays: impl Fn(u64) -> [f64; 2],
+) -> JobResult {
     let mut result = sample::result();
     let accepted = accepted.iter().map(|kind| (*kind).to_owned()).collect();
     let terms = ComparisonTerms { tolerance: Some("5%".to_owned()), accepted, servers: Vec::new() };
@@ -95,8 +106,9 @@ fn run([old, new]: [Pay; 2], noise: Noise, seed: u64, accepted: &[&str]) -> JobR
     result.series.clear();
     for number in 0..40 {
         let machine = 1.0 + 2.0 * random.unit();
-        let mut stats = second(new, machine, noise, &mut random);
-        let old = second(old, machine, noise, &mut random);
+        let [old_delay, new_delay] = delays(number);
+        let mut stats = second(new, machine * new_delay, noise, &mut random);
+        let old = second(old, machine * old_delay, noise, &mut random);
         stats.old_build = Some(Box::new(OldBuildStats { stats: old, abort: None }));
         totals.merge(&stats);
         result.series.push(SeriesPoint { at_ms: number * 1_000, stats, ..blank.clone() });
@@ -158,6 +170,30 @@ fn the_fastest_requests_let_no_step_pass_whose_typical_latency_is_unknown() {
         let result = run([USUAL, USUAL], Waits(1_000_000.0), seed, &[]);
 
         assert_eq!(result.summary.verdict, Verdict::Inconclusive, "{seed}");
+    }
+}
+
+#[test]
+fn equal_builds_that_both_fall_behind_are_neither_worse_nor_better() {
+    for queues in [[20.0, 60.0], [60.0, 20.0]] {
+        let delays = |second| if second < 12 { [1.0; 2] } else { queues };
+
+        let result = run_with_delays([USUAL, USUAL], Jitter(0.2), 1, &[], delays);
+
+        let headline = &comparison(&result).headline;
+        assert_eq!(result.summary.verdict, Verdict::Inconclusive, "{headline}");
+        assert!(headline.contains("the old build probably could not keep up"), "{headline}");
+    }
+}
+
+#[test]
+fn a_delay_of_both_builds_or_a_queue_of_the_new_one_hides_no_regression() {
+    for (new, later) in [(Pay { slowdown: 1.2, ..USUAL }, [20.0; 2]), (USUAL, [1.0, 20.0])] {
+        let delays = |second| if second < 12 { [1.0; 2] } else { later };
+
+        let result = run_with_delays([USUAL, new], Jitter(0.2), 1, &[], delays);
+
+        assert_eq!(result.summary.verdict, Verdict::Failed, "{}", comparison(&result).headline);
     }
 }
 
