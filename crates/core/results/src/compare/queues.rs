@@ -39,6 +39,6 @@ pub(super) fn queue_in_words(
 
     (queued >= QUEUED_SLICES_MIN && standard_error >= STANDARD_ERROR_MIN).then(|| {
         let [calm, longest] = [calm, longest].map(|seconds| amount(seconds, &Unit::SECONDS));
-        format!("{step} took about {calm} at times, and at least {longest} at others")
+        format!("{step} took about {calm} in the best part of the run, and at least {longest} in the worst")
     })
 }
