@@ -32,7 +32,7 @@ jobs:
     timeout-minutes: 300
     container:
       # .ci/install needs Debian 12.
-      image: node:20-bookworm
+      image: node:26-bookworm
       # Tests create namespaces and cgroups, start browsers, and open many connections.
       options: --privileged --init --cgroupns host --shm-size 2g --ulimit nofile=1048576
       volumes:

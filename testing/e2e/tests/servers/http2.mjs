@@ -10,7 +10,7 @@ server.on('session', (/** @type {import('node:http2').ServerHttp2Session} */ ses
   let requests = 0;
   session.on('stream', (stream, headers) => {
     stream.on('error', (/** @type {Error} */ error) => console.error(error.message));
-    // Node.js 20 corrupts its heap now and then if a session is closed within this event.
+    // Node.js can corrupt its heap if a session is closed within this event.
     if (++requests === REQUESTS_MAX) setImmediate(() => session.close());
     const status = headers[':path'] === '/small' ? 413 : 200;
     const answer = () => {

@@ -216,7 +216,7 @@ pub enum SetupError {
     NotSetUp { path: PathBuf, cause: io::Error },
     #[error("browsers were set up for another version of Hyperscale: {SETUP_HINT}")]
     Outdated,
-    #[error("cannot run {program}: {cause}; install Node.js 20 or later with npm")]
+    #[error("cannot run {program}: {cause}; install Node.js 26 or later with npm")]
     SpawnInstaller { program: String, cause: io::Error },
     #[error("{program} failed ({status})")]
     InstallerFailed { program: String, status: ExitStatus },
