@@ -7,10 +7,14 @@ use hyperscale_testkit::{Ended, Process, WITHIN, World};
 
 fn run(limit: &str, script: &str) -> Ended {
     let world = World::new();
-    std::fs::create_dir(world.path("deps")).unwrap();
-    std::os::unix::fs::symlink("/bin/sh", world.path("deps/sh")).unwrap();
+    // The runner recognizes a test binary by the name that Cargo gives its directory.
+    let own_path = std::env::current_exe().unwrap();
+    let directory = world.path(own_path.parent().unwrap().file_name().unwrap().to_str().unwrap());
+    std::fs::create_dir(&directory).unwrap();
+    std::os::unix::fs::symlink("/bin/sh", directory.join("sh")).unwrap();
+
     let mut runner = world.of(concat!(env!("CARGO_MANIFEST_DIR"), "/../../.cargo/test-runner"));
-    runner.env("HYPERSCALE_HANG_LIMIT", limit).arg(world.path("deps/sh")).args(["-c", script]);
+    runner.env("HYPERSCALE_HANG_LIMIT", limit).arg(directory.join("sh")).args(["-c", script]);
     Process::start(&mut runner).end(WITHIN)
 }
 
