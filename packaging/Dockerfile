@@ -1,5 +1,5 @@
 # docker build --file packaging/Dockerfile --tag hyperscale .
-FROM rust:1.95-slim-trixie AS build
+FROM rust:1.100-slim-trixie AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev make perl python3
 WORKDIR /source
 COPY . .

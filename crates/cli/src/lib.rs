@@ -50,7 +50,6 @@ use crate::console::print::{print, say};
 use crate::console::{logging, run_help, usage};
 
 /// Runs the command that the arguments of this process name.
-#[must_use]
 pub fn main() -> ExitCode {
     frontend::install();
     dispatch(std::env::args_os().collect()).unwrap_or_else(|failure| report(&failure).into())

@@ -152,7 +152,7 @@ impl Module {
     /// Decodes the source map, in the order of the compiled code.
     fn mappings(&self) -> impl Iterator<Item = Mapping> {
         let mut mapping = Mapping::default();
-        self.places.chunks_exact(4).map(move |deltas| {
+        self.places.as_chunks::<4>().0.iter().map(move |deltas| {
             mapping.line += deltas[0];
             mapping.column += deltas[1];
             mapping.source_line += deltas[2];

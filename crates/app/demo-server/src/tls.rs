@@ -30,6 +30,7 @@ pub fn acceptor(names: Vec<String>) -> Result<(TlsAcceptor, String), TlsError> {
     let key = PrivateKeyDer::try_from(certified.signing_key.serialize_der())
         .map_err(TlsError::KeyFormat)?;
 
+    #[expect(deprecated, reason = "the load generator uses ring too")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?

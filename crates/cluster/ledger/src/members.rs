@@ -18,7 +18,8 @@ pub(super) fn electorate(metrics: &RaftMetrics) -> Electorate {
     let has_caught_up = |id: u64| {
         replicated_index(metrics, id).is_some_and(|index| index + CAUGHT_UP_WITHIN >= last_index)
     };
-    let learners = members.membership().learner_ids().map(|id| (NodeId(id), has_caught_up(id)));
+    let learners =
+        members.membership().non_write_voter_ids().map(|id| (NodeId(id), has_caught_up(id)));
 
     // A voter counts until the entry that removes it is committed.
     let voters = members.voter_ids().chain(metrics.committed_membership_config.voter_ids());

@@ -3,8 +3,9 @@
 //! The rules of `records.rs` apply: nodes of commit `1349494` send these fields by position, and
 //! read them by these names.
 
+use openraft::alias::LogIdOf;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
     VoteRequest, VoteResponse,
 };
 use serde::{Deserialize, Serialize};
@@ -77,8 +78,11 @@ pub(crate) enum Appended {
 pub(crate) struct Candidacy {
     vote: Vote,
     last_log_id: Option<LogId>,
-    /// The leader has asked the candidate to take over.
+    /// A leader has asked the candidate to take over. Earlier releases read only this.
     leadership_transfer: bool,
+    /// The vote of that leader. Without it, a voter waits until its leader's lease has expired.
+    #[serde(default)]
+    transfer_from: Option<Vote>,
 }
 
 /// The response to [`Candidacy`].
@@ -131,37 +135,52 @@ impl From<Append> for AppendEntriesRequest<Types> {
     }
 }
 
-impl From<AppendEntriesResponse<Types>> for Appended {
-    fn from(response: AppendEntriesResponse<Types>) -> Self {
-        match response {
-            AppendEntriesResponse::Success => Self::Success,
-            AppendEntriesResponse::PartialSuccess(id) => Self::PartialSuccess(id.map(Into::into)),
-            AppendEntriesResponse::Conflict => Self::Conflict,
-            AppendEntriesResponse::HigherVote(vote) => Self::HigherVote(vote.into()),
+impl From<AppendResult<Types>> for Appended {
+    fn from(result: AppendResult<Types>) -> Self {
+        match result {
+            // A follower accepts all entries of a request, or none.
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { log_id: _, hint: _ }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote.into()),
         }
     }
 }
 
-impl From<Appended> for AppendEntriesResponse<Types> {
-    fn from(response: Appended) -> Self {
-        match response {
-            Appended::Success => Self::Success,
-            Appended::PartialSuccess(id) => Self::PartialSuccess(id.map(Into::into)),
-            Appended::Conflict => Self::Conflict,
-            Appended::HigherVote(vote) => Self::HigherVote(vote.into()),
-        }
+impl Appended {
+    /// Completes the response with its request's `previous` and `last` entries. Returns `None` for a
+    /// conflict without a previous entry, which no follower can have.
+    pub(crate) fn into_result(
+        self,
+        previous: Option<LogIdOf<Types>>,
+        last: Option<LogIdOf<Types>>,
+    ) -> Option<AppendResult<Types>> {
+        Some(match self {
+            Self::Success => Ok(last),
+            Self::PartialSuccess(id) => Ok(id.map(Into::into)),
+            Self::Conflict => Err(AppendError::Conflict { log_id: previous?, hint: None }),
+            Self::HigherVote(vote) => Err(AppendError::HigherVote(vote.into())),
+        })
     }
 }
 
 impl From<VoteRequest<Types>> for Candidacy {
-    fn from(VoteRequest { vote, last_log_id, leadership_transfer }: VoteRequest<Types>) -> Self {
-        Self { vote: vote.into(), last_log_id: last_log_id.map(Into::into), leadership_transfer }
+    fn from(request: VoteRequest<Types>) -> Self {
+        Self {
+            vote: request.vote.into(),
+            last_log_id: request.last_log_id.map(Into::into),
+            leadership_transfer: request.leadership_transfer_from.is_some(),
+            transfer_from: request.leadership_transfer_from.map(Into::into),
+        }
     }
 }
 
 impl From<Candidacy> for VoteRequest<Types> {
-    fn from(Candidacy { vote, last_log_id, leadership_transfer }: Candidacy) -> Self {
-        Self { vote: vote.into(), last_log_id: last_log_id.map(Into::into), leadership_transfer }
+    fn from(candidacy: Candidacy) -> Self {
+        Self {
+            vote: candidacy.vote.into(),
+            last_log_id: candidacy.last_log_id.map(Into::into),
+            leadership_transfer_from: candidacy.transfer_from.map(Into::into),
+        }
     }
 }
 

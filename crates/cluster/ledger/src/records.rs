@@ -168,8 +168,8 @@ pub fn migration_writes(log: &Recovered) -> io::Result<Vec<Write>> {
 type RaftLeader = LeaderId<u64, u64>;
 type RaftVote = openraft::Vote<RaftLeader>;
 type RaftLogId = openraft::LogId<RaftLeader>;
-type RaftEntry = openraft::Entry<RaftLeader, EntryPayload<Payload, u64, EmptyNode>>;
-type RaftSnapshotMeta = openraft::SnapshotMeta<RaftLeader, u64, EmptyNode>;
+type RaftEntry = openraft::Entry<RaftLeader, EntryPayload<Payload, Membership>>;
+type RaftSnapshotMeta = openraft::SnapshotMeta<RaftLeader, Membership>;
 type Membership = openraft::Membership<u64, EmptyNode>;
 
 impl From<RaftLeader> for Leader {

@@ -235,6 +235,16 @@ impl async_runtime::Instant for Instant {
     fn now() -> Self {
         Self(now())
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<Self> {
+        let nanos = self.0.as_nanos().checked_add(u64::try_from(duration.as_nanos()).ok()?)?;
+        Some(Self(Time::from_nanos(nanos)))
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Self> {
+        let nanos = self.0.as_nanos().checked_sub(u64::try_from(duration.as_nanos()).ok()?)?;
+        Some(Self(Time::from_nanos(nanos)))
+    }
 }
 
 /// The time of the executor that is being driven.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use hyperscale_model::ProposalId;
 use openraft::alias::SnapshotOf;
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use openraft::{AsyncRuntime as _, ServerState, Snapshot};
 
 use crate::Consensus;
@@ -104,12 +104,12 @@ async fn append_entries(
     node: &Node,
     raft: &Consensus,
     request: AppendEntriesRequest<Types>,
-) -> Option<AppendEntriesResponse<Types>> {
+) -> Option<AppendResult<Types>> {
     // Until the leader has committed something, this node cannot know that it is current.
     let commit_index = request.leader_commit.as_ref().map_or(u64::MAX, |last| last.index);
     let response = raft.append_entries(request).await.ok()?;
 
-    let is_from_deposed_leader = matches!(response, AppendEntriesResponse::HigherVote(_));
+    let is_from_deposed_leader = matches!(response, Err(AppendError::HigherVote(_)));
     if !is_from_deposed_leader {
         node.leader_contact.set(Some(LeaderContact { at: runtime::now(), commit_index }));
     }

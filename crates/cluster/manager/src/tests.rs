@@ -832,11 +832,11 @@ fn dat_02_a_paused_load_is_not_over_when_its_time_would_be() {
         bench.manager.state().open_attempts().map(|(id, a)| (id, a.worker)).collect();
     assert_eq!(open.len(), 1, "the load has 20 s, and was paused for most of a minute");
     assert_eq!(open[0].1, other);
-    let offers = bench.take().into_iter().filter_map(|(_, message)| match message {
+    let mut offers = bench.take().into_iter().filter_map(|(_, message)| match message {
         Message::ManagerToWorker(ManagerToWorker::OfferAttempt(assignment)) => Some(*assignment),
         _ => None,
     });
-    let offer = offers.last().unwrap();
+    let offer = offers.next_back().unwrap();
     assert!(offer.steering.pauses.is_paused(Duration::from_secs(80)), "it starts as it is steered");
     // The lost worker confirmed the pause within about a second.
     assert!(offer.load_sent < Duration::from_secs(3), "{:?}", offer.load_sent);

@@ -45,8 +45,8 @@ impl FromStr for BlobHash {
 
         let digit = |c: u8| char::from(c).to_digit(16).and_then(|d| u8::try_from(d).ok());
         let mut hash = [0; 32];
-        for (byte, pair) in hash.iter_mut().zip(text.as_bytes().chunks_exact(2)) {
-            let (high, low) = digit(pair[0]).zip(digit(pair[1])).ok_or(ParseBlobHashError)?;
+        for (byte, &[high, low]) in hash.iter_mut().zip(text.as_bytes().as_chunks().0) {
+            let (high, low) = digit(high).zip(digit(low)).ok_or(ParseBlobHashError)?;
             *byte = high << 4 | low;
         }
         Ok(Self(hash))

@@ -68,7 +68,7 @@ impl Setup {
         if settings.insecure {
             return Ok(Self { certificate, verifier: None });
         }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(crate::crypto_provider());
         let roots = tls::roots(settings)?;
         let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider).build()?;
         Ok(Self { certificate, verifier: Some(verifier) })

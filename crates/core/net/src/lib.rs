@@ -67,8 +67,8 @@ pub use crate::sweep::{Sweep, start_sweeping};
 pub use crate::swept_stream::SweptStream;
 pub use crate::targets::{Addresses, TargetDenied, Targets};
 pub use crate::tls::{
-    Tickets, TlsConfigError, check_client_certificate, connector, files as tls_files,
-    load_trust_store, system_roots_pem,
+    Tickets, TlsConfigError, check_client_certificate, connector, crypto_provider,
+    files as tls_files, load_trust_store, system_roots_pem,
 };
 pub use crate::tls_client::{AlpnProtocols, probe};
 pub use crate::unsent::Unsent;

@@ -127,7 +127,7 @@ impl Direction {
             schedule.busy_since = earliest;
         }
 
-        let nanos = (bytes as u64).saturating_mul(1_000_000_000) / self.bytes_per_second.get();
+        let nanos = (bytes as u64).saturating_mul(1_000_000_000) / self.bytes_per_second;
         let end = schedule.free_at.max(earliest) + Duration::from_nanos(nanos);
         schedule.free_at = end;
         if end - schedule.busy_since >= SATURATION_MIN {

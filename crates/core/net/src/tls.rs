@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use hyperscale_plan::{Secrets, Tls, TlsVersion};
 use rustls::client::{ClientSessionMemoryCache, Resumption};
-use rustls::crypto::ring;
+use rustls::crypto::CryptoProvider;
 use rustls::sign::{CertifiedKey, SigningKey};
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::{self, PemObject};
@@ -65,12 +65,22 @@ pub fn connector(settings: &Tls, secrets: &Secrets) -> Result<TlsConnector, TlsC
     Ok(TlsConnector::from(Arc::new(config)))
 }
 
+/// The cryptography for all uses of rustls.
+#[must_use]
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, but another library would change the handshakes that targets see"
+)]
+pub fn crypto_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
 pub(crate) fn client_config(
     settings: &Tls,
     secrets: &Secrets,
     verification: Verification,
 ) -> Result<ClientConfig, TlsConfigError> {
-    let mut provider = ring::default_provider();
+    let mut provider = crypto_provider();
     provider.cipher_suites.retain(|suite| allows_suite(settings, *suite));
     let provider = Arc::new(provider);
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
@@ -155,7 +165,7 @@ fn signing_key(key_pem: &str) -> Result<Arc<dyn SigningKey>, TlsConfigError> {
         pem::Error::NoItemsFound => TlsConfigError::NoKey,
         error => TlsConfigError::UnreadableKey(error),
     })?;
-    ring::default_provider().key_provider.load_private_key(key).map_err(TlsConfigError::UnusableKey)
+    crypto_provider().key_provider.load_private_key(key).map_err(TlsConfigError::UnusableKey)
 }
 
 #[cfg(test)]

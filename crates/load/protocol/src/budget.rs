@@ -45,7 +45,7 @@ impl Reservation {
         }
 
         let adjust = |available: usize| (available + self.bytes).checked_sub(bytes);
-        let has_room = budget.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, adjust).is_ok();
+        let has_room = budget.0.try_update(Ordering::Relaxed, Ordering::Relaxed, adjust).is_ok();
         if has_room {
             self.bytes = bytes;
         }

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use crate::large::cluster::{CLUSTER, DATACENTER};
 
@@ -43,7 +43,7 @@ impl Dialer {
         roots.add(certificate("ca.pem")?)?;
 
         let config =
-            ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+            ClientConfig::builder_with_provider(Arc::new(hyperscale_net::crypto_provider()))
                 .with_safe_default_protocol_versions()?
                 .with_root_certificates(roots)
                 .with_client_auth_cert(vec![certificate("node.pem")?], key)?;

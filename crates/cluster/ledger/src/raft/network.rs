@@ -9,7 +9,7 @@ use openraft::alias::{SnapshotOf, VoteOf};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{
@@ -120,10 +120,15 @@ impl RaftNetworkV2<Types> for Peer {
         &mut self,
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        let previous = request.prev_log_id;
+        let last = request.entries.last().map(|entry| entry.log_id).or(previous);
+
         let build_request = |number| Rpc::Append { number, request: request.into() };
         match self.node.request_adaptive(self.to, option.hard_ttl(), build_request).await {
-            Some(Rpc::Appended { response, .. }) => Ok(response.into()),
+            Some(Rpc::Appended { response, .. }) => {
+                response.into_result(previous, last).ok_or_else(|| no_response().into())
+            }
             Some(_) | None => Err(no_response().into()),
         }
     }

@@ -64,7 +64,7 @@ impl UntrustedServer {
 
 /// TLS settings whose handshake succeeds only with a node of this CA that has this role.
 pub(super) fn client_config(ca_fingerprint: &str, role: Role) -> Result<Arc<ClientConfig>, Error> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(hyperscale_net::crypto_provider());
     let verifier = PinnedCa {
         fingerprint: ca_fingerprint.to_owned(),
         role,

@@ -158,13 +158,12 @@ async fn an_older_release_and_an_api_with_tls_are_recognized() {
     let fixture = Fixture::new().await;
     fixture.certificates("ca", Role::Manager);
     let chain = fixture.pem("node/node.pem").chain().unwrap();
-    let older =
-        ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_no_client_auth()
-            .with_single_cert(chain, fixture.pem("node/node.key").key().unwrap())
-            .unwrap();
+    let older = ServerConfig::builder_with_provider(hyperscale_net::crypto_provider().into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(chain, fixture.pem("node/node.key").key().unwrap())
+        .unwrap();
     let mut api = older.clone();
     api.alpn_protocols = vec![b"http/1.1".to_vec()];
 
@@ -186,12 +185,11 @@ async fn a_link_needs_a_certificate_even_if_the_manager_accepts_tokens() {
     let manager = Certificates::with_ca(&fixture.path("node"), fixture.registry.clone()).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(fixture.pem("ca/ca.pem").chain().unwrap());
-    let anonymous =
-        ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+    let anonymous = ClientConfig::builder_with_provider(hyperscale_net::crypto_provider().into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
     let connector = TlsConnector::from(Arc::new(anonymous));
     let outgoing = TcpStream::connect(fixture.address()).await.unwrap();
     let incoming = fixture.accept().await;

@@ -60,7 +60,7 @@ fn renewed_acceptor(files: &[Pem; 2]) -> Result<TlsAcceptor, NodeError> {
 }
 
 fn acceptor([certificate, key]: &[Pem; 2]) -> Result<TlsAcceptor, NodeError> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(hyperscale_net::crypto_provider());
     let mut server = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| certificate.unusable(error))?

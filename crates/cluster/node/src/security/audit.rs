@@ -76,11 +76,11 @@ impl Trail {
         let last = last_index(&path)?.max(last_index(&rotated(&path))?);
         let file = OpenOptions::new().create(true).append(true).open(&path)?;
         let bytes = file.metadata()?.len();
-        let mut last_byte = [b'\n'];
+        let mut last_byte = *b"\n";
         if let Some(offset) = bytes.checked_sub(1) {
             read_exact_at(&File::open(&path)?, &mut last_byte, offset)?;
         }
-        Ok(Self { path, file, bytes, last, has_torn_line: last_byte != [b'\n'] })
+        Ok(Self { path, file, bytes, last, has_torn_line: last_byte != *b"\n" })
     }
 
     /// Appends a decision, unless it was written before.

@@ -126,7 +126,7 @@ impl Tls {
         }
         let roots = Arc::new(roots);
 
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(hyperscale_net::crypto_provider());
         let versions = [&rustls::version::TLS13];
         let client_verifier =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))

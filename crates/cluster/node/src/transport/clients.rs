@@ -73,7 +73,7 @@ pub(crate) fn server_config(
 
     let build = || -> Result<ServerConfig, Box<dyn std::error::Error>> {
         let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes())?];
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(hyperscale_net::crypto_provider());
         let mut server = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()

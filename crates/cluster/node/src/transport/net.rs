@@ -131,7 +131,7 @@ pub(crate) async fn listen(net: Rc<Net>, listener: TcpListener, acceptors: Accep
     let observer = &net.observer;
     let pending = Unauthenticated::default();
 
-    for number in 0_u64.. {
+    for number in 0..=u64::MAX {
         let (stream, from) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {

@@ -176,7 +176,7 @@ impl<'t, 'o> Translator<'t, 'o> {
             let parser = Parser::new(&allocator, self.code, SourceType::cjs());
 
             let parsed = parser.with_options(options).parse();
-            if !parsed.panicked && parsed.diagnostics.is_empty() {
+            if !parsed.fatal_error && parsed.diagnostics.is_empty() {
                 self.translate_statements(&parsed.program.body);
                 return;
             }

@@ -104,7 +104,7 @@ impl<'a> Visit<'a> for ModuleAnalysis {
             (&call.callee, call.arguments.first())
             && function.name == "require"
         {
-            let (specifier, offset) = (literal.value.to_string(), literal.span.start);
+            let (specifier, offset) = (literal.value.display().to_string(), literal.span.start);
             self.imports.push(Import { specifier, offset, kind: ImportKind::Call });
             self.require_references.push(function.reference_id.get());
         }
@@ -130,7 +130,7 @@ impl<'a> Visit<'a> for ModuleAnalysis {
         if let Expression::StringLiteral(name) = &member.expression
             && is_environment(&member.object)
         {
-            self.variables.insert(name.value.to_string());
+            self.variables.insert(name.value.display().to_string());
             self.named_accesses += 1;
         }
         walk::walk_computed_member_expression(self, member);
@@ -142,7 +142,7 @@ impl<'a> Visit<'a> for ModuleAnalysis {
             && declarator.init.as_ref().is_some_and(is_environment)
         {
             let names = pattern.properties.iter().filter_map(|property| property.key.static_name());
-            let names: Vec<String> = names.map(String::from).collect();
+            let names: Vec<String> = names.map(|name| name.display().to_string()).collect();
             let has_all = names.len() == pattern.properties.len() && pattern.rest.is_none();
             self.named_accesses += usize::from(has_all);
             self.variables.extend(names);

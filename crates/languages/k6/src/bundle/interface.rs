@@ -84,7 +84,7 @@ impl Interface {
             Statement::ExportFromDeclaration(export) => {
                 for specifier in &export.specifiers {
                     let import = ImportedName {
-                        specifier: export.source.value.to_string(),
+                        specifier: export.source.value.display().to_string(),
                         name: specifier.local.name().to_string(),
                         offset: specifier.span.start,
                         is_used: false,
@@ -96,7 +96,7 @@ impl Interface {
             }
             Statement::ExportAllDeclaration(export) => match &export.exported {
                 Some(namespace) => self.add_local(&namespace.name()),
-                None => self.star_exports.push(export.source.value.to_string()),
+                None => self.star_exports.push(export.source.value.display().to_string()),
             },
             _ => {}
         }
@@ -133,7 +133,7 @@ fn imported_names(
         names.push((
             variable.name.to_string(),
             ImportedName {
-                specifier: import.source.value.to_string(),
+                specifier: import.source.value.display().to_string(),
                 name,
                 offset: specifier.span().start,
                 is_used: references > exports,

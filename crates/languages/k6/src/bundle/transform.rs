@@ -78,7 +78,7 @@ fn compile_code(
         {
             let imports = specifiers
                 .into_iter()
-                .map(|specifier| find_import(source, specifier.to_string(), kind));
+                .map(|specifier| find_import(source, specifier.display().to_string(), kind));
             analysis.imports.extend(imports);
         }
         if analysis.has_top_level_await { ModuleKind::Async } else { ModuleKind::Esm }
@@ -114,7 +114,7 @@ fn parse<'a>(
     let options = ParseOptions { allow_return_outside_function: true, ..ParseOptions::default() };
 
     let parsed = Parser::new(allocator, source, language).with_options(options).parse();
-    if parsed.panicked || !parsed.diagnostics.is_empty() {
+    if parsed.fatal_error || !parsed.diagnostics.is_empty() {
         return Err(parsed.diagnostics.into_iter().collect());
     }
     Ok(parsed.program)

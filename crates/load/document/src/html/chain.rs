@@ -74,9 +74,9 @@ impl Chain {
         memo: &mut Memo,
     ) -> bool {
         if self.compounds.is_empty() {
-            return matches_selector(selector, 0, None, &element, context);
+            return matches_selector(selector, 0, None, element, context);
         }
-        Matcher { selector, context, memo }.matches(&self.compounds, &element)
+        Matcher { selector, context, memo }.matches(&self.compounds, element)
     }
 }
 
@@ -89,7 +89,7 @@ struct Matcher<'w, 'c> {
 
 impl Matcher<'_, '_> {
     /// Whether an element matches the last compound, and its ancestors or siblings match the rest.
-    fn matches<E: Element<Impl = Html>>(&mut self, compounds: &[Compound], element: &E) -> bool {
+    fn matches<E: Element<Impl = Html>>(&mut self, compounds: &[Compound], element: E) -> bool {
         let Some((last, rest)) = compounds.split_last() else { return true };
         let result =
             matches_compound_selector_from(self.selector, last.offset, self.context, element);
@@ -102,21 +102,21 @@ impl Matcher<'_, '_> {
         let step =
             if combinator.is_sibling() { E::prev_sibling_element } else { E::parent_element };
         if matches!(combinator, Combinator::Child | Combinator::NextSibling) {
-            return step(element).is_some_and(|next| self.matches(rest, &next));
+            return step(&element).is_some_and(|next| self.matches(rest, next));
         }
 
         // For `~` and the descendant combinator, any element in that direction can match. The
         // result of this search is also the result of a search from each element that it visits.
         let mut visited = Vec::new();
         let mut is_found = false;
-        for next in std::iter::successors(step(element), step) {
+        for next in std::iter::successors(step(&element), step) {
             let key = (std::ptr::from_ref(last), next.opaque());
             if let Some(known) = self.memo.get(&key) {
                 is_found = *known;
                 break;
             }
             visited.push(key);
-            is_found = self.matches(rest, &next);
+            is_found = self.matches(rest, next);
             if is_found {
                 break;
             }

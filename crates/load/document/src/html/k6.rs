@@ -6,7 +6,7 @@
 use std::fmt::{self, Write as _};
 use std::sync::LazyLock;
 
-use cssparser::{CowRcStr, ParseError};
+use cssparser::ParseError;
 use regex::{Captures, Regex};
 use selectors::SelectorList;
 use selectors::parser::{self, ParseRelative, SelectorParseErrorKind};
@@ -54,7 +54,7 @@ impl<'i> parser::Parser<'i> for K6Parser {
         false
     }
 
-    fn parse_non_ts_pseudo_class(&self, name: CowRcStr<'i>) -> Result<PseudoClass, SyntaxError> {
+    fn parse_non_ts_pseudo_class(&self, name: &str) -> Result<PseudoClass, SyntaxError> {
         Ok(match name.to_ascii_lowercase().as_str() {
             "visited" | "hover" | "active" | "focus" | "target" => PseudoClass::Never,
             "input" => PseudoClass::Input,
@@ -69,7 +69,7 @@ impl<'i> parser::Parser<'i> for K6Parser {
 
     fn parse_non_ts_functional_pseudo_class(
         &self,
-        name: CowRcStr<'i>,
+        name: &str,
         arguments: &mut cssparser::Parser<'i>,
         _after_part: bool,
     ) -> Result<PseudoClass, SyntaxError> {

@@ -279,6 +279,10 @@ impl selectors::Element for Candidate<'_> {
         self.first_element_along(self.first_child(), |node| node.next)
     }
 
+    fn first_element_child_in_shadow_tree(&self) -> Option<Self> {
+        None
+    }
+
     /// If so, the values of attributes such as `type` ignore case.
     fn is_html_element_in_html_document(&self) -> bool {
         !self.is_k6() && self.qualified_name().is_some_and(|name| name.ns == ns!(html))

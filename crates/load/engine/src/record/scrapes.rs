@@ -93,7 +93,7 @@ async fn scrape_periodically(
     mut has_load_ended: watch::Receiver<bool>,
 ) {
     let repeat = async {
-        for number in 1_u32.. {
+        for number in 1..=u32::MAX {
             let at = scrape(&run, &mut *scraper, job_zero).await;
 
             // Wait for the next multiple of the interval that is at least half an interval away.

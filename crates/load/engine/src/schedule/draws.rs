@@ -75,7 +75,7 @@ impl Draws {
     /// Makes the next draw if its number within the shard is below `until`. Both results contain
     /// that number.
     pub(crate) fn draw_below(&self, until: u64) -> Result<u64, u64> {
-        self.next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |next| {
+        self.next.try_update(Ordering::Relaxed, Ordering::Relaxed, |next| {
             (next < until).then(|| next + 1)
         })
     }
@@ -91,7 +91,7 @@ impl Draws {
 
         let updated = self
             .next
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |next| Some(after_skipping(next)));
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |next| Some(after_skipping(next)));
         let (Ok(from) | Err(from)) = updated;
         (from, after_skipping(from))
     }

@@ -1,6 +1,5 @@
 //! XML as nodes. External references are not fetched, and custom entities are not expanded.
 
-use std::borrow::Cow;
 use std::rc::Rc;
 
 use hyperscale_document::html::with_line_feeds;
@@ -33,7 +32,7 @@ pub(super) fn parse(text: &str) -> Result<Nodes, MarkupError> {
 
 /// An attribute with its name as it is written, and its decoded value.
 struct Attribute<'a> {
-    name: Cow<'a, str>,
+    name: &'a str,
     value: String,
 }
 
@@ -57,7 +56,7 @@ impl Builder {
 
     /// Adds the nodes for one event of the parser.
     fn add_event(&mut self, event: &Event<'_>) -> Result<(), MarkupError> {
-        let content = String::from_utf8_lossy(event);
+        let content: &str = event;
         match event {
             Event::Start(start) => self.start_element(start)?,
             Event::End(_) => {
@@ -69,7 +68,7 @@ impl Builder {
             Event::Text(_) if self.open.is_empty() && content.trim_ascii().is_empty() => {}
             Event::Text(_) if self.open.is_empty() => return Err(MarkupError::TextOutsideRoot),
             Event::Text(_) | Event::CData(_) => {
-                self.nodes.add(NodeKind::Text, NodeName::NONE, &content)?
+                self.nodes.add(NodeKind::Text, NodeName::NONE, content)?
             }
             // The parser reports a reference such as `&amp;` without its delimiters.
             Event::GeneralRef(_) => {
@@ -78,7 +77,7 @@ impl Builder {
                 let text = unescape(&reference).map_err(MarkupError::invalid_xml)?;
                 self.nodes.add(NodeKind::Text, NodeName::NONE, &text)?;
             }
-            Event::Comment(_) => self.nodes.add(NodeKind::Comment, NodeName::NONE, &content)?,
+            Event::Comment(_) => self.nodes.add(NodeKind::Comment, NodeName::NONE, content)?,
 
             // `Empty` never occurs, because the reader expands `<a/>` to a start and an end.
             Event::Empty(_) | Event::Decl(_) | Event::PI(_) | Event::DocType(_) | Event::Eof => {}
@@ -102,8 +101,8 @@ impl Builder {
 
         // The element has no text of its own. It is the parent of the nodes that follow, until its
         // end tag closes it.
-        let name = String::from_utf8_lossy(start.name().0);
-        let (prefix, local) = name.split_once(':').unwrap_or(("", &name));
+        let name = start.name().0;
+        let (prefix, local) = name.split_once(':').unwrap_or(("", name));
         self.nodes.add(
             NodeKind::Element,
             NodeName { namespace: self.namespace(prefix), local },
@@ -135,9 +134,9 @@ impl Builder {
         let mut attributes = Vec::new();
         for attribute in start.attributes().with_checks(false) {
             let attribute = attribute.map_err(MarkupError::invalid_xml)?;
-            let name = String::from_utf8_lossy(attribute.key.0);
+            let name = attribute.key.0;
             // XML turns literal whitespace in a value into spaces, but keeps escaped whitespace.
-            let value = String::from_utf8_lossy(&attribute.value).replace(['\n', '\t'], " ");
+            let value = attribute.value.replace(['\n', '\t'], " ");
             let value = unescape(&value).map_err(MarkupError::invalid_xml)?.into_owned();
 
             let declared_prefix =

@@ -149,7 +149,7 @@ impl PublishOutcomes {
             is_pending.then(|| state + u64::from(has_room))
         };
         let is_pending =
-            self.state.fetch_update(Ordering::AcqRel, Ordering::Acquire, count_if_pending).is_ok();
+            self.state.try_update(Ordering::AcqRel, Ordering::Acquire, count_if_pending).is_ok();
 
         is_pending || !self.is_void(number)
     }

@@ -232,7 +232,7 @@ impl State {
         if !payload.len().is_multiple_of(SETTING_BYTES) {
             return Err(EndReason::ProtocolError("a SETTINGS frame is truncated"));
         }
-        for setting in payload.chunks_exact(SETTING_BYTES) {
+        for setting in payload.as_chunks::<SETTING_BYTES>().0 {
             let identifier = u16::from_be_bytes([setting[0], setting[1]]);
             self.apply_setting(identifier, u32_at(setting, 2)?)?;
         }

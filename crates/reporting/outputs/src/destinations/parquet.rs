@@ -55,7 +55,7 @@ fn open(destination: &str) -> Result<OutputParts, StorageError> {
 
     // The HTTP client of `object_store` needs a default provider for TLS. Installing it fails
     // harmlessly if another output has done so.
-    drop(rustls::crypto::ring::default_provider().install_default());
+    drop(hyperscale_net::crypto_provider().install_default());
     let (store, directory) = parse_url_opts(&url, cloud_settings())?;
 
     let hint = if url.scheme() == "s3" && std::env::var_os("AWS_ACCESS_KEY_ID").is_none() {

@@ -44,8 +44,8 @@ impl Counts {
     pub(super) fn from_chart(step: &ChartStep, outcomes: &[String]) -> Self {
         let failed = outcomes.iter().cloned().zip(step.failed.iter().copied());
         // In the window, each bucket index is followed by its count.
-        let pairs = step.latency.chunks_exact(2);
-        let latency = pairs.filter_map(|pair| Some((u16::try_from(pair[0]).ok()?, pair[1])));
+        let pairs = step.latency.as_chunks().0.iter();
+        let latency = pairs.filter_map(|&[index, count]| Some((u16::try_from(index).ok()?, count)));
 
         Self {
             requests: step.requests,

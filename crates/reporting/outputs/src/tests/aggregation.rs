@@ -1,7 +1,5 @@
 //! Values that must survive what a backend does with them by default.
 
-#![expect(clippy::float_cmp, reason = "the values are whole numbers")]
-
 use std::sync::Arc;
 
 use hyperscale_metrics::{Histogram, SeriesKey, Unit, Values};

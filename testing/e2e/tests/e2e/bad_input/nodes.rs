@@ -32,7 +32,7 @@ fn link(control: &Control, certificates: &Path) -> Link {
     let chain: Vec<_> =
         CertificateDer::pem_slice_iter(&read("node.pem")).map(Result::unwrap).collect();
     let key = PrivateKeyDer::from_pem_slice(&read("node.key")).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(hyperscale_net::crypto_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()

@@ -285,13 +285,12 @@ fn https(params: CertificateParams, key: &KeyPair) -> (MockServer, String) {
     let certificate = params.self_signed(key).unwrap();
     let pem = certificate.pem();
     let secret = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
-    let config =
-        ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_no_client_auth()
-            .with_single_cert(vec![certificate.der().clone()], secret)
-            .unwrap();
+    let config = ServerConfig::builder_with_provider(Arc::new(hyperscale_net::crypto_provider()))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(vec![certificate.der().clone()], secret)
+        .unwrap();
     let config = Arc::new(config);
     let server = MockServer::raw(move |stream| {
         let session = rustls::ServerConnection::new(Arc::clone(&config)).unwrap();

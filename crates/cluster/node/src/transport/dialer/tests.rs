@@ -237,7 +237,7 @@ fn both_ends_explain_a_certificate_outside_its_validity() {
     let read = |name| CertificateDer::from_pem_slice(&fs::read(ca.path(name)).unwrap()).unwrap();
     let mut roots = rustls::RootCertStore::empty();
     roots.add(read("ca/ca.pem")).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(hyperscale_net::crypto_provider());
     let verifier =
         WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
     let name = ServerName::try_from(NODE_DNS_NAME).unwrap();

@@ -116,7 +116,7 @@ struct Translator<'r, 't, 'o, 'e> {
 impl Translator<'_, '_, '_, '_> {
     fn term(&mut self, syntax: &Expression<'_>) -> Option<Term> {
         match syntax.without_parentheses() {
-            Expression::StringLiteral(literal) => self.string_literal(literal.value.as_str()),
+            Expression::StringLiteral(literal) => self.string_literal(literal.value.as_str()?),
             Expression::NumericLiteral(literal) if literal.value.abs() < NUMBER_LIMIT => {
                 Some(Term::Number(literal.value.to_string()))
             }
@@ -184,7 +184,7 @@ impl Translator<'_, '_, '_, '_> {
     /// Translates `vars.get("name")`, whose name must be literal.
     fn variable_lookup(&self, name: &Expression<'_>) -> Option<Term> {
         let Expression::StringLiteral(name) = name else { return None };
-        let name = name.value.as_str();
+        let name = name.value.as_str()?;
         if name.contains(MARKER) {
             return None;
         }

@@ -86,10 +86,10 @@ impl<'x> Parser<'x> {
 
                 // XML 1.0, section 2.11, requires that line ends are normalized.
                 Event::Text(_) | Event::CData(_) => {
-                    self.add_text(&String::from_utf8_lossy(&event).replace("\r\n", "\n"));
+                    self.add_text(&event.replace("\r\n", "\n"));
                 }
                 Event::GeneralRef(name) => {
-                    self.add_text(&unescaped(&[b"&", &name[..], b";"].concat())?);
+                    self.add_text(&unescaped(&["&", name, ";"].concat())?);
                 }
 
                 Event::Eof => return Err(XmlErrorKind::Truncated),
@@ -147,6 +147,6 @@ fn attach(mut element: Element, parent: &mut Element) {
     }
 }
 
-fn unescaped(bytes: &[u8]) -> Result<String, EscapeError> {
-    Ok(escape::unescape(&String::from_utf8_lossy(bytes))?.into_owned())
+fn unescaped(text: &str) -> Result<String, EscapeError> {
+    Ok(escape::unescape(text)?.into_owned())
 }

@@ -33,7 +33,7 @@ impl Translator<'_, '_> {
     pub(super) fn evaluate(&mut self, expression: &Expression<'_>) -> Option<JsValue> {
         match expression.without_parentheses() {
             Expression::StringLiteral(string) => {
-                Some(JsValue::String(string.value.as_str().into()))
+                Some(JsValue::String(string.value.as_str()?.into()))
             }
             Expression::NumericLiteral(number) if number.value.abs() < NUMBER_MAX => {
                 Some(JsValue::Number(number.value.to_string()))
@@ -95,7 +95,7 @@ impl Translator<'_, '_> {
         // The `quasis` are the literal parts. An expression follows each but the last.
         let mut text = Text::default();
         for (index, literal) in template.quasis.iter().enumerate() {
-            text.push_str(literal.value.cooked.as_ref()?.as_str());
+            text.push_str(literal.value.cooked?.as_str()?);
             if let Some(expression) = template.expressions.get(index) {
                 let value = self.evaluate(expression)?;
                 text = text.and(self.coerce_to_string(&value)?);

@@ -11,11 +11,12 @@ use hyperscale_net::{Failure, Origin, SweptStream};
 use hyperscale_protocol::dialog::{Client, TaskError, one_line};
 use hyperscale_protocol::server_url::{Scheme, ServerUrl};
 use hyperscale_protocol::spec::Spec;
-use hyperscale_protocol::wire::{lost, protocol_violation, refused};
+use hyperscale_protocol::wire::{closed, lost, protocol_violation, refused};
 use hyperscale_protocol::{
     Answer, BackgroundTask, CountedAs, Files, Keys, PrepareError, Shared, Trace, VuContext,
 };
 use serde_json::Value;
+use suppaftp::ProtocolError::{InvalidResponse, InvalidStatusCode};
 use suppaftp::tokio::{AsyncRustlsFtpStream, AsyncRustlsStream, TransferStream};
 use suppaftp::types::FileType;
 use suppaftp::{FtpError, FtpResult, Mode, Status};
@@ -69,10 +70,12 @@ fn task_error(error: FtpError, dial_state: &DialState) -> TaskError {
                 _ => protocol_violation(format!("unexpected reply: {text}")),
             }
         }
-        (_, FtpError::ConnectionError(error)) if error.kind() != ErrorKind::InvalidData => {
-            lost(error)
+        (_, FtpError::Io(error)) if error.kind() != ErrorKind::InvalidData => lost(error),
+        // The control connection has ended during a transfer.
+        (_, FtpError::SessionUnusable) => closed(),
+        (_, FtpError::Protocol(InvalidResponse | InvalidStatusCode)) => {
+            protocol_violation("the server does not speak FTP")
         }
-        (_, FtpError::BadResponse) => protocol_violation("the server does not speak FTP"),
         (_, error) => protocol_violation(error),
     };
     TaskError::Failed(failure)

@@ -101,7 +101,7 @@ pub(super) fn into_tcp(stream: Stream) -> Result<TcpStream, Failure> {
 
 /// A placeholder error; the cause is in [`DialState::failure`].
 fn placeholder_error() -> FtpError {
-    FtpError::ConnectionError(io::ErrorKind::NotConnected.into())
+    FtpError::Io(io::ErrorKind::NotConnected.into())
 }
 
 impl DialHandle {

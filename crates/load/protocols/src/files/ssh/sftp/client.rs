@@ -9,7 +9,7 @@ use hyperscale_protocol::wire::{closed, protocol_violation};
 use hyperscale_protocol::{Answer, CountedAs, Files, Keys, PrepareError, Shared, Trace, VuContext};
 use russh_sftp::client::RawSftpSession;
 use russh_sftp::client::error::Error;
-use russh_sftp::protocol::{FileAttributes, OpenFlags, StatusCode};
+use russh_sftp::protocol::{FileAttributes, OpenFlags, SftpHandle, StatusCode};
 use serde_json::Value;
 use url::Url;
 
@@ -155,7 +155,7 @@ impl Client for Sftp {
 /// small file costs few requests, and a large file few round trips.
 async fn get(
     session: &RawSftpSession,
-    handle: &str,
+    handle: &SftpHandle,
     answer: &mut Answer<'_>,
 ) -> Result<(), TaskError> {
     let mut offset = 0;
@@ -194,7 +194,7 @@ async fn get(
 /// Uploads the content with several writes in flight.
 async fn put(
     session: &RawSftpSession,
-    handle: &str,
+    handle: &SftpHandle,
     content: &Content,
     trace: &Trace,
 ) -> Result<(), TaskError> {
@@ -216,7 +216,7 @@ async fn put(
 
 async fn list(
     session: &RawSftpSession,
-    handle: &str,
+    handle: &SftpHandle,
     answer: &mut Answer<'_>,
 ) -> Result<(), TaskError> {
     let mut listing = Listing::default();
