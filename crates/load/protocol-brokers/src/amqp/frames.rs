@@ -3,8 +3,9 @@
 //! A frame has a type (1 byte), a channel (2), the size of its payload (4), the payload, and an end
 //! marker (1).
 
-use amq_protocol::frame::{AMQPFrame, WriteContext, gen_frame, parse_frame};
+use amq_protocol::frame::{AMQPFrame, GenError, WriteContext, gen_frame, parse_frame};
 use amq_protocol::protocol::{AMQPClass, basic, channel, connection, queue};
+use amq_protocol::types::generation::INVALID_VALUE;
 use bytes::BytesMut;
 use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
@@ -19,6 +20,7 @@ pub(super) const FRAME_END: u8 = 0xce;
 pub(super) const HEARTBEAT_FRAME: &[u8] = &[HEARTBEAT, 0, 0, 0, 0, 0, 0, FRAME_END];
 /// Names, routing keys, and most properties have one byte for their length.
 pub(super) const SHORT_STRING_BYTES_MAX: usize = 255;
+const ZERO_BYTE: &str = "AMQP forbids a zero byte in names, routing keys, and properties";
 /// The library reads tables and arrays by recursion, and would overflow the stack.
 const DEPTH_MAX: usize = 32;
 
@@ -54,7 +56,11 @@ pub(super) const fn basic_frame(method: basic::AMQPMethod) -> AMQPFrame {
 }
 
 pub(super) fn write(frame: &AMQPFrame, out: &mut BytesMut) -> Result<(), Failure> {
-    let written = gen_frame(frame)(WriteContext::from(Vec::new())).map_err(protocol_violation)?;
+    let written =
+        gen_frame(frame)(WriteContext::from(Vec::new())).map_err(|error| match error {
+            GenError::CustomError(INVALID_VALUE) => protocol_violation(ZERO_BYTE),
+            error => protocol_violation(error),
+        })?;
     let (bytes, _length) = written.into_inner();
     out.extend_from_slice(&bytes);
     Ok(())

@@ -54,6 +54,7 @@ proptest! {
         stamp in option::of("[0-9 ]{1,30}"),
         payload in ".{0,20}",
     ) {
+        let has_zero_byte = texts.iter().flatten().any(|text| text.contains('\0'));
         let properties = properties_with(texts);
         let message = Message {
             topic: "orders".to_owned(),
@@ -64,8 +65,12 @@ proptest! {
         };
         let mut out = BytesMut::from("earlier");
 
-        let envelope = Envelope::new(&message, "shop", true, &properties).unwrap();
-        envelope.write(stamp.as_deref(), &message.payload, FRAME_PAYLOAD_MAX, &mut out).unwrap();
+        let envelope = Envelope::new(&message, "shop", true, &properties);
+        if has_zero_byte {
+            prop_assert!(envelope.is_err_and(|failure| failure.message.contains("zero byte")));
+            return Ok(());
+        }
+        envelope.unwrap().write(stamp.as_deref(), &message.payload, FRAME_PAYLOAD_MAX, &mut out).unwrap();
 
         let mut out = out.split_off("earlier".len());
         let read: Vec<_> = std::iter::from_fn(|| frames::next(&mut out).unwrap()).collect();
