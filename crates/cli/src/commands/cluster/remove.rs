@@ -11,7 +11,7 @@ use hyperscale_runner::gate::api_failure;
 use tokio::time::Instant;
 
 use super::POLL_INTERVAL;
-use super::voters::{self, Ledger, Member};
+use super::voters::{self, Ledger};
 use crate::console::print::{print, print_json, say};
 use crate::flags::gate::ListArgs;
 use crate::gate;
@@ -39,11 +39,10 @@ pub(crate) struct RemoveArgs {
 /// usually has the same name, and is not the one to remove.
 fn resolve_name(view: &ClusterView, name: &str) -> Result<Vec<NodeId>, Failure> {
     let ledgers = Ledger::all(view);
-    let members = voters::find_members(&ledgers, name)?;
 
-    for Member { ledger, node } in &members {
-        let is_spare = !ledger.voters.contains(node);
-        if is_spare && let Some(lost) = ledger.missing.first() {
+    for ledger in &ledgers {
+        let spare = ledger.members_named(name).find(|node| !ledger.voters.contains(node));
+        if let Some((node, lost)) = spare.zip(ledger.missing.first()) {
             let message = format!(
                 "`{name}` is a running spare, and the voter {lost} is unreachable; name by its ID the \
                  one to remove: {lost} if the spare replaces it, or else {node}"
@@ -55,7 +54,7 @@ fn resolve_name(view: &ClusterView, name: &str) -> Result<Vec<NodeId>, Failure> 
     // The gate refuses to remove an only voter. It must do so before the machine's other role, and
     // with it the whole process, is gone. Otherwise, the gate goes last, because it may be the one
     // that responds.
-    let mut members = members;
+    let mut members = voters::find_members(&ledgers, name)?;
     members
         .sort_by_key(|member| (member.ledger.voters.len() > 1, member.ledger.datacenter.is_none()));
     Ok(members.iter().map(|member| member.node).collect())

@@ -100,7 +100,7 @@ impl Ledger {
     }
 
     /// The members that have this ID or name.
-    fn members_named(&self, word: &str) -> impl Iterator<Item = NodeId> {
+    pub(super) fn members_named(&self, word: &str) -> impl Iterator<Item = NodeId> {
         // A word that is not an ID can still be a name.
         let id = word.parse::<NodeId>().ok();
         let members = self.members.iter();
