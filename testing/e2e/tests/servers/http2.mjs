@@ -16,7 +16,9 @@ server.on('session', (/** @type {import('node:http2').ServerHttp2Session} */ ses
     const answer = () => {
       appendFileSync('access.log', `${headers[':method']} ${headers[':path']} ${status}\n`);
       stream.respond({ ':status': status });
-      stream.end('ok');
+      // Node.js counts a stream with an unread body against the limit even after it is closed, and
+      // would then reset a new stream that the protocol allows.
+      stream.end('ok', () => status === 413 && stream.destroy());
     };
     if (status === 413) answer();
     else stream.resume().on('end', answer);

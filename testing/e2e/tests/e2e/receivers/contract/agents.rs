@@ -52,7 +52,9 @@ impl Backends<'_> {
         });
         let config = world.write("statsd.js", config.to_string());
 
-        let start = world.write("start.cjs", "require('statsd/stats.js');");
+        // StatsD calls `util.log`, which Node.js has removed.
+        let start = world
+            .write("start.cjs", "require('util').log = console.log; require('statsd/stats.js');");
         self.servers.push(Process::start(node(world).arg(start).arg(config)));
         until("StatsD listens", WITHIN, || TcpStream::connect(&addresses[1]).ok());
 
