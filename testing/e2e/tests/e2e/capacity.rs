@@ -92,7 +92,7 @@ fn a_search_says_that_a_limiter_refused_and_keeps_that_trial() {
     let trial = world.run(["results", capacity["failing_job"].as_str().unwrap()]);
     assert!(trial.stdout.contains("429"), "{trial}");
     let page = format!("file://{}", world.path("c.html").display());
-    expect_shown(&world, &page, &["all with status 429.</li>", " trials in 0:"]);
+    expect_shown(&world, &page, &["all with status 429.</p>", " trials in 0:"]);
 }
 
 #[needs("chromium", "node", "npm:playwright-core")]
@@ -233,7 +233,7 @@ fn the_report_of_a_ramp_names_the_wait_for_a_pool() {
             &link,
             "mean(<wbr>pool_<wbr>wait_",
             "<code>pool</code> went from",
-            "passed up to here</span>",
+            "title=\"The highest load that the target sustained",
         ],
     );
 }
@@ -296,7 +296,7 @@ fn the_page_of_a_running_test_has_the_metrics_of_its_target() {
     let job = world.submit(&control, &file);
 
     let page = format!("http://{}/run.html?run={job}", control.api);
-    expect_shown(&world, &page, &["● running", "rate(<wbr>"]);
+    expect_shown(&world, &page, &["● running", " (Python)</"]);
 
     world.run(["cancel", &job, "--gate", &control.api]).expect(0);
 }
