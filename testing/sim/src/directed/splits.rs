@@ -107,8 +107,15 @@ fn ldr_07_when_managers_split_only_the_majority_gives_load() {
     // `delivered_from` lists the arrival time and receiver of a node's messages since a time.
     // `grants_load` selects those that offer or start an attempt, or grant a lease.
     let first = world.delivered_from(new, at(10), grants_load).first().copied().unwrap().0;
-    let late = world.delivered_from(old, first, grants_load);
-    let late: Vec<_> = late.into_iter().filter(|(at, _)| *at < Time::from_secs(35)).collect();
+    let is_renewal = |message: &Message| {
+        matches!(message, Message::ManagerToWorker(ManagerToWorker::LeaseGranted { .. }))
+    };
+    // The old leader may renew leases until its own ends, at most 2 s after the split.
+    let mut late = world.delivered_from(old, at(12), is_renewal);
+    late.extend(
+        world.delivered_from(old, first, |message| grants_load(message) && !is_renewal(message)),
+    );
+    late.retain(|(arrival, _)| *arrival < at(35));
     assert_eq!(late, [], "the old leader gave load after the new one had begun at {first}");
     assert_eq!(outcome.len(), 6);
     assert!(outcome.values().all(|outcome| outcome.status == "completed"), "{outcome:?}");
