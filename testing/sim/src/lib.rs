@@ -108,8 +108,9 @@ impl Kind {
     pub const fn fixed_seeds(self) -> Range<u64> {
         0..match self {
             Self::Reference => 2,
-            Self::Cluster | Self::Voters => 20,
+            Self::Cluster => 20,
             Self::Local => 60,
+            Self::Voters => 80,
             Self::Director | Self::Partitions => 100,
             Self::Twins | Self::Failover | Self::Sharing => 160,
         }
