@@ -181,6 +181,7 @@ async fn serve_connection(
             pending.borrow_mut().remove(&number);
             accept_link(&net, stream, &peer_identity, &acceptors).await
         }
+
         // This connection counts as unauthenticated until it ends.
         Ok(Accepted::Join(stream)) => {
             let gate = acceptors.gate_handle.as_ref();

@@ -203,7 +203,8 @@ fn compare(old: &OldBuild, new: &JobResult, terms: &ComparisonTerms) -> Comparis
 /// Complains if `--against` has named another server, but the requests for the old build have reached
 /// all servers of the new one. Some steps would then be compared with themselves.
 fn mixed_up_servers(old: &Summary, new: &Summary, named: &[String]) -> Option<String> {
-    let (old, new) = (old.test.as_ref()?, new.test.as_ref()?);
+    let old = old.test.as_ref()?;
+    let new = new.test.as_ref()?;
     let other = named.iter().find(|server| !new.targets.contains(server))?;
     if !new.targets.iter().all(|server| old.targets.contains(server)) {
         return None;

@@ -104,7 +104,8 @@ impl<'a> Visit<'a> for ModuleAnalysis {
             (&call.callee, call.arguments.first())
             && function.name == "require"
         {
-            let (specifier, offset) = (literal.value.display().to_string(), literal.span.start);
+            let specifier = literal.value.display().to_string();
+            let offset = literal.span.start;
             self.imports.push(Import { specifier, offset, kind: ImportKind::Call });
             self.require_references.push(function.reference_id.get());
         }

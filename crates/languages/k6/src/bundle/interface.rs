@@ -81,6 +81,7 @@ impl Interface {
                 }
                 other => other.id().into_iter().for_each(|binding| self.add_local(&binding.name)),
             },
+
             Statement::ExportFromDeclaration(export) => {
                 for specifier in &export.specifiers {
                     let import = ImportedName {
