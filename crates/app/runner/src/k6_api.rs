@@ -5,6 +5,7 @@
 //! documents and errors of k6. A paused test is not a job yet, so its duration and deadline do not
 //! run.
 
+mod active_vus;
 mod documents;
 mod go_json;
 mod lifecycle;

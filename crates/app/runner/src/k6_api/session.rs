@@ -15,6 +15,7 @@ use hyperscale_results::{JobResult, LiveView, RunStatus, ThresholdView};
 use hyperscale_yaml::Compiled;
 use tokio::sync::watch;
 
+use super::active_vus::ActiveVus;
 use super::documents::Refusal;
 use super::lifecycle;
 use super::status::{Stage, Status};
@@ -59,6 +60,7 @@ struct State {
     is_interrupted: bool,
     job: Option<JobId>,
     view: Option<Box<LiveView>>,
+    vus: ActiveVus,
     /// The highest number of VUs that were initialized or active.
     vus_max: u32,
     /// The VUs of the externally controlled scenario, once a client has set them.
@@ -86,6 +88,7 @@ impl<'a> Session<'a> {
             is_interrupted: false,
             job: None,
             view: None,
+            vus: ActiveVus::default(),
             vus_max: script.initial_vus(),
             chosen_vus: None,
             given_data: None,
@@ -203,6 +206,7 @@ impl<'a> Session<'a> {
         if state.stage == Stage::Running {
             state.vus_max = state.vus_max.max(view.vus);
         }
+        state.vus.note_measurement(view.vus, view.elapsed_ms);
         state.view = Some(view);
     }
 
@@ -228,7 +232,7 @@ impl<'a> Session<'a> {
         Status {
             stage: state.stage,
             paused: wishes.is_paused,
-            vus: state.view.as_ref().filter(|_| sends_load).map_or(0, |view| view.vus),
+            vus: if sends_load { state.vus.count() } else { 0 },
             vus_max: state.vus_max,
             stopped: wishes.is_stopped || state.stage == Stage::Interrupted,
             running: has_started && state.stage != Stage::Ended,
@@ -343,11 +347,10 @@ impl<'a> Session<'a> {
             .await
             .map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, UPDATE_ERROR, error))?;
 
-        // As in k6, the response has the new number, although the next view is not there yet.
         let mut state = self.state.borrow_mut();
         state.chosen_vus = Some(vus);
-        if let Some(view) = &mut state.view {
-            view.vus = (view.vus + vus).saturating_sub(current);
+        if state.stage == Stage::Running {
+            state.vus.note_change(current, vus);
         }
         Ok(())
     }
