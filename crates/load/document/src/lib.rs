@@ -1,7 +1,7 @@
 //! Parses the HTML and JSON bodies of responses, for both test files and scripts.
 //!
-//! - [`html::parse()`] builds an [`html::Tree`], in which an [`html::Selector`] finds elements. For
-//!   simple selectors, an [`html::StreamSelector`] finds values without building a tree.
+//! - [`html::parse()`] builds an [`html::Tree`], in which an [`html::Selector`] finds elements.
+//!   [`html::parse_until`] stops as soon as the start of the page has what a caller needs.
 //! - [`json::JsonIndex`] validates a text, and [`json::Json`] navigates it without copying.
 //!
 //! This code can run for every response, so each format has a fast parser for ordinary input, which

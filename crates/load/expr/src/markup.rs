@@ -19,7 +19,7 @@ use std::cell::OnceCell;
 pub(crate) use css::Css;
 use error::MarkupError;
 pub use form::{FieldValue, Form};
-use hyperscale_document::html::{self, Tree};
+use hyperscale_document::html::{self, PageStart, Tree};
 use nodes::Nodes;
 pub use outline::{ControlKind, ControlOutline, FormOutline};
 pub use page::Document;
@@ -62,6 +62,24 @@ impl Trees {
         self.html.get_or_init(|| parse_html(text).map(Box::new)).as_deref()
     }
 
+    /// As [`Self::html`], but returns `None` if the start of the page is enough for the caller.
+    fn html_unless(
+        &self,
+        text: &str,
+        is_enough: &mut dyn FnMut(PageStart<'_>) -> bool,
+    ) -> Option<Result<&Tree, &MarkupError>> {
+        if let Some(Ok(tree)) = self.html.get() {
+            return Some(Ok(tree));
+        }
+
+        let mut has_stopped = false;
+        let parsed = parse_html_until(text, &mut |start| {
+            has_stopped = is_enough(start);
+            has_stopped
+        });
+        (!has_stopped).then(|| self.html.get_or_init(|| parsed.map(Box::new)).as_deref())
+    }
+
     /// The document as XPaths see it.
     fn nodes(&self, text: &str, media_type: &str) -> Result<&Nodes, &MarkupError> {
         self.nodes.get_or_init(|| self.parse_nodes(text, media_type)).as_ref()
@@ -92,6 +110,13 @@ impl Trees {
 }
 
 fn parse_html(text: &str) -> Result<Tree, MarkupError> {
+    parse_html_until(text, &mut |_| false)
+}
+
+fn parse_html_until(
+    text: &str,
+    is_enough: &mut dyn FnMut(PageStart<'_>) -> bool,
+) -> Result<Tree, MarkupError> {
     // A response can be a fragment of a table, whose tags the parser would drop outside of one.
     let first_tag = text
         .trim_ascii_start()
@@ -102,9 +127,10 @@ fn parse_html(text: &str) -> Result<Tree, MarkupError> {
     let in_table = is_table_fragment.then(|| format!("<table>{text}"));
 
     let mut fits = true;
-    let tree = html::parse(in_table.as_deref().unwrap_or(text), &mut |tree| {
+    let mut may_continue = |tree: &Tree| {
         fits = fits && html::is_within_limits(tree);
         fits
-    });
+    };
+    let tree = html::parse_until(in_table.as_deref().unwrap_or(text), &mut may_continue, is_enough);
     if fits { Ok(tree) } else { Err(MarkupError::TooManyNodes) }
 }

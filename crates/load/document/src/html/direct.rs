@@ -19,6 +19,7 @@ use memchr::memchr;
 
 use super::lexer::{Lexer, RawAttribute, TOKENS_PER_CHECK, TextContext, Token, decode};
 use super::names::{Kind, NameCache, Role};
+use super::page_start::PageStart;
 use super::tree::{
     AttributeRange, DEPTH_MAX, DOCUMENT, FormOwner, Link, Node, StoredAttribute, StoredData, Text,
     Tree, compact_index,
@@ -26,15 +27,24 @@ use super::tree::{
 
 /// Maximum page size. It keeps offsets within 32 bits, even after decoded texts are appended.
 const BYTES_MAX: usize = 1 << 30;
+/// The start of a page is offered again when it has grown by this factor, so that all searches in
+/// it together cost little more than one search in the whole page.
+const START_GROWTH: usize = 4;
 
-/// Builds the tree of a page, or of its beginning if `may_continue` returns false. Returns `None`
-/// if the page needs html5ever. The text must have no NUL and no carriage return.
-pub(super) fn build(text: &str, may_continue: &mut dyn FnMut(&Tree) -> bool) -> Option<Tree> {
+/// Builds the tree of a page, or of its beginning if `may_continue` returns false or `is_enough`
+/// returns true. Returns `None` if the page needs html5ever. The text must have no NUL and no
+/// carriage return.
+pub(super) fn build(
+    text: &str,
+    may_continue: &mut dyn FnMut(&Tree) -> bool,
+    is_enough: &mut dyn FnMut(PageStart<'_>) -> bool,
+) -> Option<Tree> {
     if text.len() > BYTES_MAX {
         return None;
     }
 
     let mut builder = DirectBuilder::new(text);
+    let mut next_offer_at = 0;
     loop {
         for _ in 0..TOKENS_PER_CHECK {
             if builder.offset == text.len() {
@@ -48,6 +58,14 @@ pub(super) fn build(text: &str, may_continue: &mut dyn FnMut(&Tree) -> bool) -> 
         }
         if !may_continue(&builder.tree) {
             return Some(builder.tree);
+        }
+
+        if builder.tree.nodes.len() >= next_offer_at {
+            next_offer_at = builder.tree.nodes.len() * START_GROWTH;
+            let unread = &text[builder.offset..];
+            if is_enough(PageStart { tree: &builder.tree, open: &builder.open, unread }) {
+                return Some(builder.tree);
+            }
         }
     }
 }
@@ -67,10 +85,10 @@ enum Mode {
 }
 
 /// An element that has not ended.
-#[derive(Clone, Copy)]
-struct OpenElement {
-    node: usize,
-    kind: Kind,
+#[derive(Debug, Clone, Copy)]
+pub(super) struct OpenElement {
+    pub(super) node: usize,
+    pub(super) kind: Kind,
     /// Its index in the names of the tree.
     name: u32,
 }

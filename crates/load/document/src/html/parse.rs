@@ -18,6 +18,7 @@ use super::builder::Builder;
 use super::direct;
 use super::lexer::{Content, Lexer, RawAttribute, TOKENS_PER_CHECK, TextContext, Token, decode};
 use super::names::NameCache;
+use super::page_start::PageStart;
 use super::tree::{DEPTH_MAX, NODES_MAX, Tree};
 
 /// Bytes for html5ever between two calls of `may_continue`.
@@ -28,10 +29,20 @@ const LINE_NUMBER: u64 = 1;
 /// Parses a page, or its start if `may_continue` returns false for the tree so far. Deep nesting
 /// takes quadratic time, so every caller needs such a limit.
 pub fn parse(text: &str, may_continue: &mut dyn FnMut(&Tree) -> bool) -> Tree {
+    parse_until(text, may_continue, &mut |_| false)
+}
+
+/// As [`parse`], but now and then offers the start of the page to `is_enough`, and stops if that
+/// returns true. There are no offers after markup that needs repair.
+pub fn parse_until(
+    text: &str,
+    may_continue: &mut dyn FnMut(&Tree) -> bool,
+    is_enough: &mut dyn FnMut(PageStart<'_>) -> bool,
+) -> Tree {
     let text = with_line_feeds(text.strip_prefix('\u{feff}').unwrap_or(text));
     // A NUL is dropped or replaced depending on its context, which only html5ever implements.
     let has_nul = memchr(0, text.as_bytes()).is_some();
-    if !has_nul && let Some(tree) = direct::build(&text, may_continue) {
+    if !has_nul && let Some(tree) = direct::build(&text, may_continue, is_enough) {
         return tree;
     }
 

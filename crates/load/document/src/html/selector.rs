@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cssparser::{BasicParseErrorKind, ParseErrorKind};
 use selectors::SelectorList;
-use selectors::parser::{self, ParseRelative, SelectorParseErrorKind};
+use selectors::parser::{self, Combinator, Component, ParseRelative, SelectorParseErrorKind};
 
 use super::chain::Chain;
 use super::k6;
@@ -87,5 +87,24 @@ impl Selector {
             return None;
         }
         Some(Self::new(list, Dialect::K6))
+    }
+
+    /// Whether the names and attributes of an element and its ancestors decide a match. Other
+    /// selectors, such as `li:last-child`, can depend on later parts of the page.
+    #[must_use]
+    pub fn depends_only_on_ancestors(&self) -> bool {
+        let mut components = self.list.slice().iter().flat_map(|one| one.iter_raw_match_order());
+        components.all(|component| {
+            matches!(
+                component,
+                Component::Combinator(Combinator::Descendant | Combinator::Child)
+                    | Component::ExplicitUniversalType
+                    | Component::LocalName(_)
+                    | Component::ID(_)
+                    | Component::Class(_)
+                    | Component::AttributeInNoNamespaceExists { .. }
+                    | Component::AttributeInNoNamespace { .. }
+            )
+        })
     }
 }

@@ -1,4 +1,4 @@
-//! Tests of selectors. The tree is the reference implementation for the streaming scanner.
+//! Tests of selectors, and of the search in the start of a page.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -36,51 +36,77 @@ fn page() -> impl Strategy<Value = String> {
     vec(flow, 1..5).prop_map(|parts| format!("<!doctype html><title>t</title>{}", parts.concat()))
 }
 
-fn in_tree(text: &str, selector: &Selector, extract: Extract<'_>, limit: usize) -> Vec<String> {
-    let tree = parse(text, &mut |_| true);
-    tree.select(selector, &|| true)
-        .filter_map(|element| extract.from(element))
-        .take(limit)
-        .collect()
+/// Tags in any order, as on a page that a browser has to repair.
+fn tag_soup() -> impl Strategy<Value = Vec<&'static str>> {
+    let pieces = "<b class=a>|</b>|<a id=x>|</a>|<span class=a>|</span>|<p>|</p>|<div class=a>|</div>|\
+        <div id=x>|<table>|</table>|<tr>|<td class=a>|</td>|<input name=n>|<input type=hidden class=a>|\
+        <form id=x>|</form>|<li>|<select>|<option>|<svg>|</svg>|<template>|</template>|<head id=x>|</head>|\
+        <meta name=n>|<title>t</title>|<body class=a>|</body>|<HTML id=x>|<frameset>|text| ";
+    vec(select(pieces.split('|').collect::<Vec<_>>()), 0..8)
+}
+
+/// The first match, with its content and the names of its ancestors.
+fn first_match(tree: &Tree, selector: &Selector) -> Option<String> {
+    let element = tree.select(selector, &|| true).next()?;
+    let mut description: String = element.ancestors().map(Element::name).collect();
+    tree.render(element.node, &mut description);
+    Some(description)
+}
+
+/// The first match, if the parser could stop early for it.
+fn early_match(text: &str, selector: &Selector) -> Option<String> {
+    let mut found = None;
+    parse_until(text, &mut |_| true, &mut |start| {
+        let first = start.tree.select(selector, &|| true).next();
+        if first.is_some_and(|element| start.is_final(element)) {
+            found = first_match(start.tree, selector);
+        }
+        found.is_some()
+    });
+    found
+}
+
+/// Enough comments for the parser to offer the start of the page.
+fn comments() -> String {
+    "<!---->".repeat(lexer::TOKENS_PER_CHECK)
 }
 
 #[test]
-fn the_stream_answers_for_ordinary_pages() {
-    let page = "<?xml version='1.0'?><!doctype html><TITLE>A &amp; B</TITLE><![endif]>\r\n\
-        <svg><path d=1 /></svg><form id=f><p><input type=HIDDEN name=csrf value='k&#43;9'></form>";
-    for (selector, value) in
-        [("title", "A & B"), ("form#f input[type=hidden]", "k+9"), ("path", "")]
-    {
-        let stream = StreamSelector::new(&Selector::css(selector).unwrap()).unwrap();
+fn the_start_of_an_ordinary_page_is_enough_for_its_first_match() {
+    let head = "<!doctype html><html><head><meta name=csrf content=1>";
+    let body = "</head><body><a href=/>Home</a><form id=f><p><input name=csrf value=2>";
+    let page = format!("{head}{}{body}{}</form></body></html>", comments(), comments().repeat(8));
 
-        assert_eq!(
-            stream.find(page, Extract::Value, 9),
-            Some(vec![value.to_owned()]),
-            "{selector}"
-        );
+    for text in ["meta[name=csrf]", "form#f input", "body > a"] {
+        let selector = Selector::css(text).unwrap();
+
+        assert!(selector.depends_only_on_ancestors(), "{text}");
+        assert!(early_match(&page, &selector).is_some(), "{text}");
     }
 }
 
 #[test]
-fn the_stream_compares_decoded_attribute_values() {
-    for (written, href, count) in [
-        ("[href*='#']", "?a=1&#038;b=2", 0),
-        ("[href*=amp]", "?a=1&amp;b=2", 0),
-        ("[href='a[b]']", "a&#91;b&#93;", 1),
-        ("[href^=a]", "&#97;b", 1),
-        ("[href$=b]", "a&#98;", 1),
-        ("[href~=b]", "a&#32;b", 1),
-        ("[href*=utm]", "?a=1&utm_source=b", 1),
-        ("[href*=copy]", "?a=1&copyright_year=1", 1),
+fn a_match_that_later_markup_changes_is_not_final() {
+    for (text, start, rest) in [
+        ("b", "<table><tr><td><b>1</b></td></tr>", "<b>2</b></table>"),
+        ("span input", "<b><span><p><input>", "</b>"),
+        (".a", "<p class=a>1</p>", "<BODY class=a>"),
+        ("div", "<div></div>", "<frameset>"),
+        ("head", "<head></head>", "<title>t</title>"),
+        ("p", "<p>1", "2"),
     ] {
-        let page = format!("<a href='{href}'>link</a>");
-        let selector = Selector::css(written).unwrap();
-        let stream = StreamSelector::new(&selector).unwrap();
+        let selector = Selector::css(text).unwrap();
+        let in_page = |page: &str| first_match(&parse(page, &mut |_| true), &selector);
+        assert_ne!(in_page(start), in_page(&format!("{start}{rest}")), "{text}");
 
-        let found = stream.find(&page, Extract::Value, 9).unwrap();
+        assert_eq!(early_match(&format!("{start}{}{rest}", comments()), &selector), None, "{text}");
+    }
+}
 
-        assert_eq!(found.len(), count, "{written}");
-        assert_eq!(found, in_tree(&page, &selector, Extract::Value, 9), "{written}");
+#[test]
+fn selectors_that_look_at_other_elements_need_the_whole_page() {
+    for text in ["li:last-child", "p:empty", "div:has(b)", "a, :not(:only-child)"] {
+        assert!(!Selector::css(text).unwrap().depends_only_on_ancestors(), "{text}");
     }
 }
 
@@ -137,19 +163,22 @@ proptest! {
         // Within `:is()`, the library follows the combinators.
         prop_assert_eq!(found(&format!("*{written}")), found(&format!(":is(*{written})")));
     }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(if cfg!(feature = "slow-tests") { 20_000 } else { 1_000 }))]
 
     #[test]
-    fn the_stream_finds_what_the_tree_finds(
-        text in page(), limit in select(vec![1, usize::MAX]),
-        parts in vec(select(vec!["div", "section", ".a", "#x", "input", "[name=n]", "b", "span.b", "li", "td", "tbody", "p", "ul", "script", "title", "svg", "[class^=a]", "[value]"]), 1..4),
-        extract in select(vec![Extract::Value, Extract::Attribute("value"), Extract::Attribute("class")]),
+    fn an_early_match_is_the_first_match_of_the_whole_page(
+        start in prop_oneof![page(), tag_soup().prop_map(|tags| tags.concat())],
+        rest in tag_soup(),
+        parts in vec(select(vec!["div", "*", ".a", "#x", "input", "[name=n]", "b", "span", "li", "td", "p", "head", "svg"]), 1..3),
     ) {
         let selector = Selector::css(&parts.join(" ")).unwrap();
+        let text = format!("{start}{}{}", comments(), rest.concat());
 
-        let found = StreamSelector::new(&selector).and_then(|stream| stream.find(&text, extract, limit));
-
-        if let Some(found) = found {
-            prop_assert_eq!(found, in_tree(&text, &selector, extract, limit));
+        if let Some(found) = early_match(&text, &selector) {
+            prop_assert_eq!(Some(found), first_match(&parse(&text, &mut |_| true), &selector));
         }
     }
 }

@@ -1,9 +1,9 @@
-//! CSS selectors, with the semantics that they have on a browser's DOM. No tree is built if
-//! streaming the tags gives the same result.
+//! CSS selectors, with the semantics that they have on a browser's DOM. A page is parsed only as
+//! far as its first match, if the rest cannot change that match.
 
 use std::cell::Cell;
 
-use hyperscale_document::html::{Element, Extract, Selector, SelectorError, StreamSelector, Tree};
+use hyperscale_document::html::{Element, PageStart, Selector, SelectorError, Tree};
 use hyperscale_plan::expr::Value;
 
 use super::error::MarkupError;
@@ -23,8 +23,8 @@ pub(crate) struct Css {
     selector: Selector,
     /// The attribute that is wanted instead of the text.
     attribute: Option<String>,
-    /// The form of the selector that works without a tree, if it has one.
-    stream: Option<StreamSelector>,
+    /// Whether the start of a page can determine the first match.
+    may_stop_early: bool,
 }
 
 impl Css {
@@ -51,7 +51,7 @@ impl Css {
             SelectorError::Invalid if text.starts_with('/') => PatternError::XPathAsCss,
             _ => PatternError::CssSyntax(error),
         })?;
-        Ok(Self { stream: StreamSelector::new(&selector), selector, attribute })
+        Ok(Self { may_stop_early: selector.depends_only_on_ancestors(), selector, attribute })
     }
 
     /// The values of the elements that match, or only the first.
@@ -69,25 +69,42 @@ impl Css {
             return Err(MarkupError::CssOnXml.record_on(response));
         }
 
-        // The stream is tried even if the tree exists. They can differ on misnested tags, and the
-        // result must not depend on which other captures the step has.
-        let stream = self.stream.as_ref();
-        // `Extract::Value` is an element's trimmed text, the `value` of an `input`, or the
-        // `content` of a `meta`. With `Attribute`, elements that lack the attribute are skipped.
-        let extract = self.attribute.as_deref().map_or(Extract::Value, Extract::Attribute);
-        let limit = wanted.limit();
-        if let Some(found) = stream.and_then(|stream| stream.find(text, extract, limit)) {
-            return Ok(found.iter().map(|text| Value::text(text)).collect());
-        }
+        let mut early_value = None;
+        let stops_early = matches!(wanted, Matches::First) && self.may_stop_early;
+        // The tree is parsed once, and shared by all checks and captures of the response.
+        let page = response.trees().html_unless(text, &mut |start| {
+            early_value = if stops_early { self.first_value_in(start) } else { None };
+            early_value.is_some()
+        });
+        let Some(page) = page else { return Ok(Vec::from_iter(early_value)) };
 
-        // Streaming cannot handle this selector or this page, so the tree is needed. It is parsed
-        // once, and shared by all checks and captures of the response.
-        let page = response.trees().html(text).map_err(|error| error.record_on(response))?;
+        let page = page.map_err(|error| error.record_on(response))?;
         let values = self.search(page, |elements| {
-            let texts = elements.filter_map(|element| extract.from(element));
-            texts.take(limit).map(|text| Value::text(&text)).collect()
+            elements.filter_map(|element| self.value_of(element)).take(wanted.limit()).collect()
         });
         values.map_err(|error| error.record_on(response))
+    }
+
+    /// Returns the first value of the whole page, if the start of the page determines it.
+    fn first_value_in(&self, start: PageStart<'_>) -> Option<Value> {
+        let first = self.search(start.tree, |elements| {
+            elements.filter_map(|element| Some((element, self.value_of(element)?))).next()
+        });
+        // A search that takes too long is reported when it is repeated on the whole page.
+        let (element, value) = first.unwrap_or_default()?;
+        start.is_final(element).then_some(value)
+    }
+
+    /// Returns the wanted attribute of an element, if it has that. By default, the value is the
+    /// trimmed text, the `value` of an `input`, or the `content` of a `meta`.
+    fn value_of(&self, element: Element<'_>) -> Option<Value> {
+        let attribute_or_empty = |name| Value::text(element.attribute(name).unwrap_or_default());
+        match (&self.attribute, element.name()) {
+            (Some(name), _) => element.attribute(name).map(Value::text),
+            (None, "input") => Some(attribute_or_empty("value")),
+            (None, "meta") => Some(attribute_or_empty("content")),
+            (None, _) => Some(Value::text(element.text().trim_ascii())),
+        }
     }
 
     /// Lets `take` read the elements that match, unless finding them takes too long.

@@ -1,4 +1,4 @@
-//! Tests of CSS selectors and XPaths. The tree search is the reference for the streaming search.
+//! Tests of CSS selectors and XPaths.
 
 use hyperscale_plan::expr::Value;
 use proptest::collection::vec;
@@ -62,34 +62,36 @@ fn rows_need_no_table_and_xml_is_not_read_as_html() {
 }
 
 #[test]
-fn usual_selectors_build_no_tree() {
+fn usual_selectors_leave_the_rest_of_a_long_page_unparsed() {
+    let text = SHOP.to_owned() + &"<p>Product</p>".repeat(1_000);
     for selector in
         ["input[name=\"csrf\"]", "form#pay input::attr(value)", "h1", "li.on::attr(class)"]
     {
-        let page = Page::of("text/html", SHOP);
+        let css = Css::new(selector).unwrap();
+        let page = Page::of("text/html", &text);
 
-        let found = Css::new(selector).unwrap().find(&page, Matches::First).unwrap();
+        let found = css.find(&page, Matches::First).unwrap();
 
-        assert_eq!(found.len(), 1, "{selector}");
         assert!(page.trees().html.get().is_none(), "{selector}");
+        assert_eq!(found, css.find(&page, Matches::All).unwrap()[..1], "{selector}");
     }
 }
 
 #[test]
-fn a_selector_finds_the_same_before_and_after_an_xpath() {
-    let misplaced = "<table><tr><td><b class=x>1</b></td></tr><b class=x>2</b></table>";
-    let misnested = "<b class=x>1<p>2</b>3</p>";
-    let css = Css::new("b.x").unwrap();
+fn selectors_find_what_a_browser_finds_in_misnested_tags() {
+    for (text, selector, expected) in [
+        ("<table><tr><td><b>1</b></td></tr><b>2</b></table>", "b", r#"["2"]"#),
+        ("<b>1<p>2</b>3</p>", "b", r#"["1"]"#),
+        ("<p><span>1<div>2</div></span>", "span", r#"["1"]"#),
+        ("<a href=/1>1<a href=/2>2</a></a>", "a a::attr(href)", "[]"),
+        ("<form id=a><form id=b><input value=1>", "#b input", "[]"),
+    ] {
+        let css = Css::new(selector).unwrap();
 
-    for text in [misplaced, misnested] {
-        let page = Page::of("text/html", text);
-        let alone = list(css.find(&page, Matches::First));
+        let found = css.find(&Page::of("text/html", text), Matches::First);
 
-        XPath::new("//td").unwrap().find(&page, Matches::First).unwrap();
-
-        assert_eq!(list(css.find(&page, Matches::First)), alone, "{text}");
+        assert_eq!(list(found), expected, "{text}");
     }
-    assert_eq!(list(css.find(&Page::of("text/html", misplaced), Matches::First)), r#"["2"]"#);
 }
 
 #[test]

@@ -76,7 +76,7 @@ fn nested(random: &mut fastrand::Rng) -> String {
 }
 
 fn is_built_directly(text: &str) -> bool {
-    direct::build(text, &mut |_| true).is_some()
+    direct::build(text, &mut |_| true, &mut |_| false).is_some()
 }
 
 #[test]
