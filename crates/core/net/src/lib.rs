@@ -63,7 +63,7 @@ pub use crate::retry_after::parse_retry_after;
 pub use crate::rustls_stream::RustlsStream;
 pub use crate::slow_link::SlowLink;
 pub use crate::stream::{ConnectTimings, Origin, Peer, SCRATCH_BYTES, Session, Stream};
-pub use crate::sweep::{Sweep, start_sweeping};
+pub use crate::sweep::{Sweep, Visits, start_sweeping};
 pub use crate::swept_stream::SweptStream;
 pub use crate::targets::{Addresses, TargetDenied, Targets};
 pub use crate::tls::{

@@ -356,6 +356,11 @@ impl Stream {
         !peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }
 
+    /// Is ready once the runtime has seen data or a close arrive. This makes no system call.
+    pub(crate) fn poll_input(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.tcp().poll_read_ready(cx)
+    }
+
     /// Whether the other side has closed it, and nothing is left to read.
     #[must_use]
     pub fn has_ended(&self) -> bool {

@@ -6,11 +6,19 @@
 //!
 //! A task for each connection would react sooner, but every request would have to hand the
 //! connection over to that task, and take it back.
+//!
+//! A visit loads the state of a connection into the CPU's caches. With a thousand pausing VUs, that
+//! would cost a tenth as much as their requests, so an owner can suspend its [`Visits`].
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
+
+use crate::stream::Stream;
 
 /// Servers wait at least a second for a client to close, so this delay adds little to their load.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -31,17 +39,70 @@ pub trait Sweep {
     fn close_ended(&self) -> bool;
 }
 
+/// Lets an owner suspend the visits of the sweep. Dropping it resumes them.
+#[derive(Debug)]
+pub struct Visits(Arc<IsSuspended>);
+
+/// The sweep reads this instead of the owner. As a waker, it resumes the visits.
+#[derive(Debug, Default)]
+struct IsSuspended(AtomicBool);
+
+impl Wake for IsSuspended {
+    fn wake(self: Arc<Self>) {
+        self.0.store(false, Ordering::Relaxed);
+    }
+}
+
+impl Visits {
+    /// Suspends the visits until data or a close arrives on one of the streams. No task may be
+    /// waiting to read them, because a socket wakes only its latest reader.
+    pub fn suspend_until_input<'a>(&self, streams: impl IntoIterator<Item = &'a Stream>) {
+        let waker = Waker::from(Arc::clone(&self.0));
+        let mut cx = Context::from_waker(&waker);
+
+        self.0.0.store(true, Ordering::Relaxed);
+        if streams.into_iter().any(|stream| stream.poll_input(&mut cx).is_ready()) {
+            self.resume();
+        }
+    }
+
+    /// Resumes the visits, for example because the owner has another connection.
+    #[inline]
+    pub fn resume(&self) {
+        self.0.0.store(false, Ordering::Relaxed);
+    }
+}
+
+impl Drop for Visits {
+    fn drop(&mut self) {
+        self.resume(); // Only a visit finds out that an owner is gone.
+    }
+}
+
+struct Entry {
+    owner: Weak<dyn Sweep>,
+    is_suspended: Arc<IsSuspended>,
+}
+
+impl Entry {
+    /// Visits the owner unless it has suspended that, and returns whether it stays in the queue.
+    fn visit(&self) -> bool {
+        self.is_suspended.0.load(Ordering::Relaxed)
+            || self.owner.upgrade().is_some_and(|owner| owner.close_ended())
+    }
+}
+
 /// The owners of a thread, the one that has waited longest for its visit first.
 #[derive(Default)]
 struct Queue {
-    owners: VecDeque<Weak<dyn Sweep>>,
+    owners: VecDeque<Entry>,
     /// The number of owners that were added since the last sweep.
     added: usize,
 }
 
 /// Sweeps an owner until it is dropped, or has no more connections. This needs a runtime that can
 /// spawn local tasks.
-pub fn start_sweeping(owner: Weak<dyn Sweep>) {
+pub fn start_sweeping(owner: Weak<dyn Sweep>) -> Visits {
     let queue = QUEUE.with_borrow(Weak::upgrade).unwrap_or_else(|| {
         let queue = Rc::default();
         QUEUE.set(Rc::downgrade(&queue));
@@ -49,9 +110,11 @@ pub fn start_sweeping(owner: Weak<dyn Sweep>) {
         queue
     });
 
+    let is_suspended = Arc::<IsSuspended>::default();
     let mut queue = queue.borrow_mut();
-    queue.owners.push_back(owner);
+    queue.owners.push_back(Entry { owner, is_suspended: Arc::clone(&is_suspended) });
     queue.added += 1;
+    Visits(is_suspended)
 }
 
 async fn sweep_until_empty(queue: Rc<RefCell<Queue>>) {
@@ -67,10 +130,10 @@ impl Queue {
         let visits = self.owners.len().min(VISITS_MAX + std::mem::take(&mut self.added));
 
         for _ in 0..visits {
-            if let Some(owner) = self.owners.pop_front()
-                && owner.upgrade().is_some_and(|owner| owner.close_ended())
+            if let Some(entry) = self.owners.pop_front()
+                && entry.visit()
             {
-                self.owners.push_back(owner);
+                self.owners.push_back(entry);
             }
         }
     }
@@ -79,6 +142,8 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;
+
+    use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
 
@@ -111,6 +176,44 @@ mod tests {
             assert_eq!(owner.visits.get(), 3);
             assert!(QUEUE.with_borrow(Weak::upgrade).is_none());
         }
+    }
+
+    #[tokio::test(flavor = "local")]
+    async fn suspended_visits_resume_when_the_server_closes() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (server, _) = listener.accept().await.unwrap();
+        let stream = Stream::Tcp(client);
+        let suspended = Rc::<Owner>::default();
+        let visits = start_sweeping(Rc::<Owner>::downgrade(&suspended));
+
+        visits.suspend_until_input([&stream]);
+        until_visited(&swept_owner()).await;
+        assert_eq!(suspended.visits.get(), 0);
+
+        drop(server);
+        until_visited(&suspended).await;
+    }
+
+    async fn until_visited(owner: &Owner) {
+        let visited = async {
+            while owner.visits.get() == 0 {
+                tokio::time::sleep(INTERVAL).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), visited).await.unwrap();
+    }
+
+    #[tokio::test(flavor = "local", start_paused = true)]
+    async fn an_owner_that_is_dropped_while_suspended_leaves_the_queue() {
+        let owner = Rc::<Owner>::default();
+        let visits = start_sweeping(Rc::<Owner>::downgrade(&owner));
+        visits.suspend_until_input([]);
+
+        drop((owner, visits));
+        tokio::time::sleep(INTERVAL * 2).await;
+
+        assert!(QUEUE.with_borrow(Weak::upgrade).is_none());
     }
 
     #[tokio::test(flavor = "local", start_paused = true)]

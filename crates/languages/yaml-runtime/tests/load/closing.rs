@@ -90,6 +90,17 @@ fn the_close_of_an_idle_connection_is_answered() {
 }
 
 #[test]
+fn a_close_is_answered_after_the_sweep_has_found_the_connection_quiet() {
+    let twice = format!("{GET}, pause: 200ms, {GET}");
+    assert_closed_after("", &twice, |stream| {
+        respond(stream, OK)?;
+        respond(stream, OK)?;
+        std::thread::sleep(Duration::from_millis(200));
+        stream.shutdown(Shutdown::Write)
+    });
+}
+
+#[test]
 fn a_connection_closes_when_it_reaches_a_time_limit() {
     for settings in ["idle: 100ms", "max_age: 100ms", "idle: 100ms, connections: pool"] {
         assert_closed_after(settings, GET, |stream| respond(stream, OK).map(drop));

@@ -81,6 +81,10 @@ impl Connection {
         self.lifetime.is_over(true) || self.stream.is_known_closed()
     }
 
+    pub(super) const fn stream(&self) -> &Stream {
+        &self.stream
+    }
+
     /// Closes an idle connection. Unread bytes, such as status 408, would turn that into a reset.
     pub(super) fn close(self) {
         self.stream.discard_input();

@@ -5,11 +5,11 @@
 //! ends its connection therefore closes the connection at once, by dropping it. The core's
 //! [sweep](hyperscale_net::Sweep) closes the connections that end while they are in the set.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::rc::Rc;
 
 use hyperscale_model::Outcome;
-use hyperscale_net::{Failure, Sweep, start_sweeping};
+use hyperscale_net::{Failure, Sweep, Visits, start_sweeping};
 use hyperscale_protocol::VuContext;
 
 use crate::grpc::channel::Channels;
@@ -38,7 +38,8 @@ pub(crate) struct ConnectionSet {
     http1: RefCell<Vec<Box<Connection>>>,
     pub(super) multiplexed: MultiplexedPools,
     pub(crate) grpc: Channels,
-    is_swept: Cell<bool>,
+    /// Present while the sweep knows this set.
+    visits: RefCell<Option<Visits>>,
 }
 
 impl ConnectionSet {
@@ -92,9 +93,8 @@ impl ConnectionSet {
     /// Has the sweep visit this set, for as long as the set has connections.
     #[inline]
     pub(crate) fn sweep_from_now(self: &Rc<Self>) {
-        if !self.is_swept.replace(true) {
-            start_sweeping(Rc::<Self>::downgrade(self));
-        }
+        let mut visits = self.visits.borrow_mut();
+        visits.get_or_insert_with(|| start_sweeping(Rc::<Self>::downgrade(self))).resume();
     }
 
     /// Closes the HTTP connections. Those of HTTP/2 and HTTP/3 finish their requests first.
@@ -117,8 +117,21 @@ impl Sweep for ConnectionSet {
         let has_multiplexed = self.multiplexed.close_ended();
         let has_grpc = self.grpc.close_ended();
 
-        self.is_swept.set(!http1.is_empty() || has_multiplexed || has_grpc);
-        self.is_swept.get()
+        if has_multiplexed || has_grpc {
+            return true;
+        }
+        if http1.is_empty() {
+            self.visits.take();
+            return false;
+        }
+
+        // Without a time limit, only the server can end an idle connection.
+        if !http1.iter().any(|connection| connection.lifetime.has_time_limit())
+            && let Some(visits) = &*self.visits.borrow()
+        {
+            visits.suspend_until_input(http1.iter().map(|connection| connection.stream()));
+        }
+        true
     }
 }
 
