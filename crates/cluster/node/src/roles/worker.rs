@@ -38,8 +38,10 @@ use crate::transport::links::{Change, Links};
 
 /// Interval of the checks for lost load threads.
 const THREAD_CHECK: Duration = Duration::from_secs(1);
-/// Interval of the memory checks during load, which can allocate a lot within a second.
-const MEMORY_CHECK: Duration = Duration::from_millis(100);
+/// The shortest interval of the memory checks during load.
+const MEMORY_CHECK_MIN: Duration = Duration::from_millis(100);
+/// About the most memory that one core can fill in a second, given the cost of page faults.
+const FILLED_BYTES_PER_SECOND: u64 = 4 << 30;
 /// Interval at which the worker looks for new capabilities, which reads a small file.
 const CAPABILITY_CHECK: Duration = Duration::from_secs(5);
 /// The used fraction of the memory limit above which free memory is returned to the system.
@@ -70,6 +72,7 @@ pub(crate) struct WorkerHost {
     next_thread_check: Time,
     memory: MemoryGauge,
     next_memory_check: Time,
+    cores: u32,
     pub(crate) read_capabilities: fn() -> Capabilities,
     next_capability_check: Time,
     /// Active attempts at the last check of memory.
@@ -96,6 +99,7 @@ impl WorkerHost {
         observer: Arc<Observer>,
     ) -> Self {
         Self {
+            cores: config.cores,
             worker: Worker::new(config),
             engine,
             writers,
@@ -315,9 +319,12 @@ impl WorkerHost {
         let is_idle = attempts == 0;
         let has_attempt_ended = attempts < self.last_attempt_count;
         self.last_attempt_count = attempts;
-        self.next_memory_check = now + if is_idle { THREAD_CHECK } else { MEMORY_CHECK };
+        self.next_memory_check = now + THREAD_CHECK;
 
         let Some(memory @ Memory { used, limit }) = self.memory.read() else { return };
+        if !is_idle {
+            self.next_memory_check = now + memory_check_interval(memory, self.cores);
+        }
 
         // Memory is not released during steady load, because cores that allocate would have to
         // wait.
@@ -493,5 +500,31 @@ impl Host for WorkerHost {
             return Ok(Progress::Left);
         }
         Ok(Progress::Running)
+    }
+}
+
+/// Returns the time in which the load could fill half of the free memory. Each check reads files of
+/// the kernel, and ten checks a second would be a third of this thread's work in a small test.
+fn memory_check_interval(Memory { used, limit }: Memory, cores: u32) -> Duration {
+    let bytes_per_milli = FILLED_BYTES_PER_SECOND / 1_000 * u64::from(cores.max(1));
+    let half_of_free = limit.saturating_sub(used) / 2;
+    Duration::from_millis(half_of_free / bytes_per_milli).clamp(MEMORY_CHECK_MIN, THREAD_CHECK)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_is_checked_more_often_the_sooner_it_could_be_full() {
+        let interval_ms = |used_gib: u64, cores| {
+            let memory = Memory { used: used_gib << 30, limit: 32 << 30 };
+            memory_check_interval(memory, cores).as_millis()
+        };
+
+        assert_eq!(interval_ms(0, 2), 1_000);
+        assert_eq!(interval_ms(0, 8), 500);
+        assert_eq!(interval_ms(24, 8), 125);
+        assert_eq!(interval_ms(33, 8), 100);
     }
 }
