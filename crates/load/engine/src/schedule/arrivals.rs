@@ -87,6 +87,7 @@ impl VuPool {
             if due_at > now {
                 let wake_at = last_wake_up.map_or(due_at, |last| due_at.max(last + START_STEP));
                 tokio::select! {
+                    biased; // The alarm nearly always wins, and the others need not be polled then.
                     () = alarm.at(wake_at) => {}
                     () = run.changed.notified() => {}
                     Some(exit) = self.tasks.join_next(), if !self.tasks.is_empty() => {
