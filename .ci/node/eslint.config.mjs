@@ -5,7 +5,7 @@ import typescript from 'typescript-eslint';
 
 const ENGINE = 'crates/script/src/js/**';
 const PAGE = 'crates/page/files/**';
-const K6 = ['crates/cli/tests/scripts/**', 'examples/k6/**', 'testing/differential/k6/files/crowd.js', 'testing/differential/k6/files/own-load.js'];
+const K6 = ['crates/cli/tests/scripts/**', 'examples/k6/**', 'packaging/pgo/*.js', 'testing/differential/k6/files/crowd.js', 'testing/differential/k6/files/own-load.js'];
 const k6 = Object.fromEntries(['__ENV', '__ITER', '__VU', 'open', 'require'].map((name) => [name, 'readonly']));
 
 export default [

@@ -30,6 +30,7 @@ jobs:
       - if: runner.os != 'Windows'
         run: |
           python -m pip install --requirement packaging/requirements.txt
+          rustup component add llvm-tools
           packaging/build wheel
           packaging/build archive
       # Git's Bash would put its own Perl first, which cannot configure OpenSSL for MSVC.
