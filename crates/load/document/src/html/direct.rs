@@ -19,7 +19,7 @@ use memchr::memchr;
 
 use super::lexer::{Lexer, RawAttribute, TOKENS_PER_CHECK, TextContext, Token, decode};
 use super::names::{Kind, NameCache, Role};
-use super::page_start::PageStart;
+use super::page_start::{OpenElement, PageStart};
 use super::tree::{
     AttributeRange, DEPTH_MAX, DOCUMENT, FormOwner, Link, Node, StoredAttribute, StoredData, Text,
     Tree, compact_index,
@@ -82,15 +82,6 @@ enum Mode {
     InBody,
     AfterBody,
     AfterHtml,
-}
-
-/// An element that has not ended.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct OpenElement {
-    pub(super) node: usize,
-    pub(super) kind: Kind,
-    /// Its index in the names of the tree.
-    name: u32,
 }
 
 /// A start tag whose name and attributes are already in the tree's tables.

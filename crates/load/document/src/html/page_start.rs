@@ -9,13 +9,21 @@
 
 use memchr::memchr_iter;
 
-use super::direct::OpenElement;
 use super::element::Element;
 use super::names::Kind;
 use super::tree::Tree;
 
 /// The start tags that change elements outside their own place.
 const GLOBAL_TAGS: [&str; 3] = ["html", "body", "frameset"];
+
+/// An element that has not ended.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct OpenElement {
+    pub(super) node: usize,
+    pub(super) kind: Kind,
+    /// Its index in the names of the tree.
+    pub(super) name: u32,
+}
 
 /// The part of a page that has been parsed so far.
 #[derive(Debug, Clone, Copy)]
