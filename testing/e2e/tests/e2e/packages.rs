@@ -98,6 +98,7 @@ fn all_packages_are_built_with_the_feature_full() {
     let recipes = ["build", "Dockerfile"]
         .map(|name| std::fs::read_to_string(format!("{ROOT}/packaging/{name}")).unwrap());
     let lines = recipes.iter().flat_map(|recipe| recipe.lines());
+    let lines = lines.filter(|line| !line.contains("cargo clean"));
     let builds: Vec<&str> = lines.filter(|line| line.contains("--profile dist")).collect();
 
     assert_eq!(builds.len(), 2, "{builds:?}");
