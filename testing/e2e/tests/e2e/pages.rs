@@ -3,7 +3,9 @@
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
+use hyperscale_mock_server::{MockServer, Response};
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{Process, WITHIN, World};
 
@@ -62,6 +64,25 @@ fn a_browser_shows_how_a_run_went() {
         };
         expect_shown(&world, &address, parts);
     }
+}
+
+#[needs("chromium", "node", "npm:axe-core", "npm:playwright-core")]
+#[test]
+fn a_report_shows_the_old_build() {
+    let world = World::quiet();
+    let build =
+        |delay_ms| MockServer::http(move |_| Response::ok().delay(Duration::from_millis(delay_ms)));
+    let (old, new) = (build(20), build(120));
+    let line = format!(
+        "run {} --rate 20/s --duration 3s --against {} --tolerance 50%,20ms -o html=report.html",
+        new.url(),
+        old.url()
+    );
+
+    world.run(line.split_whitespace()).expect(99);
+
+    let page = format!("file://{}", world.path("report.html").display());
+    expect_shown(&world, &page, &["Old build</h2>", "old p95"]);
 }
 
 #[needs("chromium", "node", "npm:axe-core", "npm:playwright-core")]

@@ -8,8 +8,6 @@ use hyperscale_mock_server::{MockServer, Response};
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{World, read_json};
 
-use crate::pages::expect_shown;
-
 /// A build whose login returns its name, as a token and as a cookie.
 fn build(name: &'static str, delay_ms: u64) -> MockServer {
     MockServer::http(move |request| match request.target.as_str() {
@@ -27,7 +25,6 @@ fn work_of(server: &MockServer, name: &str) -> Vec<String> {
     targets
 }
 
-#[needs("chromium", "node", "npm:playwright-core")]
 #[test]
 fn both_builds_get_the_same_work_from_each_worker_and_the_slower_one_fails() {
     let world = World::quiet();
@@ -54,7 +51,7 @@ workflows:
     world.write("shop.yaml", test);
     let line = format!(
         "submit shop.yaml --gate {} --workers 2 --watch --against {} --tolerance 50%,20ms \
-         -o json=s.json -o html=s.html -o markdown=s.md",
+         -o json=s.json -o markdown=s.md",
         control.api,
         old.url()
     );
@@ -79,8 +76,6 @@ workflows:
     assert_eq!(summary["workers"].as_array().unwrap().len(), 2, "{ended}");
     let markdown = std::fs::read_to_string(world.path("s.md")).unwrap();
     assert!(markdown.contains("| Old build | New build |"), "{markdown}");
-    let page = format!("file://{}", world.path("s.html").display());
-    expect_shown(&world, &page, &["Old build</h2>", "old p95"]);
 }
 
 const SCRIPT: &str = "
