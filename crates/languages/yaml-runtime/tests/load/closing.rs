@@ -95,6 +95,7 @@ fn a_close_is_answered_after_the_sweep_has_found_the_connection_quiet() {
     assert_closed_after("", &twice, |stream| {
         respond(stream, OK)?;
         respond(stream, OK)?;
+        // The client makes no system call for a quiet connection, so there is nothing to wait for.
         std::thread::sleep(Duration::from_millis(200));
         stream.shutdown(Shutdown::Write)
     });
