@@ -8,7 +8,7 @@
 //! connection over to that task, and take it back.
 //!
 //! A visit loads the state of a connection into the CPU's caches. With a thousand pausing VUs, that
-//! would cost a tenth as much as their requests, so an owner can suspend its [`Visits`].
+//! would take about 6% of the CPU time, so an owner can suspend its [`Visits`].
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

@@ -504,7 +504,7 @@ impl Host for WorkerHost {
 }
 
 /// Returns the time in which the load could fill half of the free memory. Each check reads files of
-/// the kernel, and ten checks a second would be a third of this thread's work in a small test.
+/// the kernel, and ten checks a second would be a quarter of this thread's work in a small test.
 fn memory_check_interval(Memory { used, limit }: Memory, cores: u32) -> Duration {
     let bytes_per_milli = FILLED_BYTES_PER_SECOND / 1_000 * u64::from(cores.max(1));
     let half_of_free = limit.saturating_sub(used) / 2;
