@@ -19,7 +19,7 @@ pub struct WorkerConfig {
     /// Interval at which it renews its lease. A longer one saves messages, a shorter one tolerates
     /// more losses.
     pub renewal: Duration,
-    /// Time after which unacknowledged metrics and ends are sent again.
+    /// Time without an acknowledgment after which the oldest metrics and an end are sent again.
     pub resend: Duration,
     /// Maximum time from the request to leave until the worker leaves. Running attempts are handed
     /// over as soon as another worker has a free core, or when three quarters of it are over.

@@ -49,6 +49,7 @@ mod messages;
 mod monitor;
 mod offers;
 mod outbox;
+mod resend;
 mod running;
 mod standby;
 

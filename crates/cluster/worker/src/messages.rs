@@ -19,7 +19,7 @@ impl Worker {
             Message::DeltaAck { attempt, through, pressure, .. } => {
                 if let Some(state) = self.attempts.get_mut(&attempt) {
                     state.pressure = pressure;
-                    state.outbox.acknowledge(through);
+                    state.outbox.acknowledge(now, through);
                 }
                 // An ended attempt is kept until its metrics and its end are acknowledged.
                 self.remove_acknowledged();

@@ -5,7 +5,7 @@
 //! therefore covers more time, but nothing is lost.
 //!
 //! ```text
-//! open for merging ─► sealed ─► sent, and resent after a timeout ─► acknowledged and removed
+//! open for merging ─► sealed ─► sent, and resent after a silence ─► acknowledged and removed
 //! ```
 //!
 //! A *window* holds the metrics of one interval. A *delta* is a numbered message with one or more
@@ -18,6 +18,8 @@ use hyperscale_metrics::{
     Delta, LoadCounts, OldBuildStats, SparseHistogram, Stats, Values, WindowStats,
 };
 use hyperscale_model::{AttemptId, DeltaSeq, Time};
+
+use crate::resend::ResendTimer;
 
 /// Metrics with more histogram buckets than this are split into several deltas, each far below the
 /// frame size.
@@ -43,6 +45,7 @@ pub(crate) struct Outbox {
     waiting: VecDeque<Entry>,
     /// The highest sequence number so far.
     last: DeltaSeq,
+    timer: ResendTimer,
 }
 
 #[derive(Debug)]
@@ -52,7 +55,8 @@ struct Entry {
     span_max: u32,
     /// Whether it is ready to be sent.
     is_sealed: bool,
-    sent_at: Option<Time>,
+    /// Whether it was sent on the current link to the current leader.
+    is_sent: bool,
 }
 
 impl Outbox {
@@ -82,7 +86,7 @@ impl Outbox {
                 // No limit exceeds this one, so `has_room` never reopens the delta.
                 span_max: u32::MAX,
                 is_sealed: true,
-                sent_at: None,
+                is_sent: false,
             });
         }
     }
@@ -110,7 +114,7 @@ impl Outbox {
                 delta,
                 span_max,
                 is_sealed: span_max <= 1,
-                sent_at: None,
+                is_sent: false,
             });
         }
     }
@@ -138,43 +142,54 @@ impl Outbox {
 
         for piece in pieces {
             let delta = Delta { span, ..self.next_delta(attempt, window, piece) };
-            self.waiting.push_back(Entry { delta, span_max, is_sealed: true, sent_at: None });
+            self.waiting.push_back(Entry { delta, span_max, is_sealed: true, is_sent: false });
         }
     }
 
-    /// Returns the deltas to send now, oldest first, and marks them as sent.
+    /// Returns the deltas to send now, oldest first, and marks them as sent. These are the new ones,
+    /// and the oldest ones if no acknowledgment has made progress for the time `resend`.
     pub(crate) fn due(&mut self, now: Time, resend: Duration) -> Vec<Delta> {
+        let Some(oldest) = self.waiting.front().map(|entry| entry.delta.seq) else {
+            return Vec::new();
+        };
+        let is_overdue = self.timer.deadline(resend).is_some_and(|deadline| now >= deadline);
+        let repeat_below = if is_overdue { self.timer.expire(now, oldest) } else { oldest };
+
         let mut deltas = Vec::new();
         for entry in self.waiting.iter_mut().take(IN_FLIGHT_MAX) {
-            if entry.is_sealed && entry.sent_at.is_none_or(|sent_at| now >= sent_at + resend) {
-                entry.sent_at = Some(now);
+            if entry.is_sealed && (!entry.is_sent || entry.delta.seq < repeat_below) {
+                entry.is_sent = true;
                 // No backpressure may reopen the delta, even after `resend_all`.
                 entry.span_max = u32::MAX;
+                self.timer.on_sent(now);
                 deltas.push(entry.delta.clone());
             }
         }
         deltas
     }
 
+    /// The time at which a delta must next be sent. `Time::ZERO` means immediately.
     pub(crate) fn next_resend(&self, resend: Duration) -> Option<Time> {
-        self.waiting
-            .iter()
-            .take(IN_FLIGHT_MAX)
-            .filter(|entry| entry.is_sealed)
-            .map(|entry| entry.sent_at.map_or(Time::ZERO, |sent| sent + resend))
-            .min()
+        let mut sendable = self.waiting.iter().take(IN_FLIGHT_MAX);
+        if sendable.any(|entry| entry.is_sealed && !entry.is_sent) {
+            return Some(Time::ZERO);
+        }
+        self.timer.deadline(resend)
     }
 
     pub(crate) fn resend_all(&mut self) {
+        self.timer = ResendTimer::default();
         for entry in &mut self.waiting {
-            entry.sent_at = None;
+            entry.is_sent = false;
         }
     }
 
     /// Drops the deltas that the gate has durably counted.
-    pub(crate) fn acknowledge(&mut self, through: DeltaSeq) {
-        while self.waiting.front().is_some_and(|entry| entry.delta.seq <= through) {
-            self.waiting.pop_front();
+    pub(crate) fn acknowledge(&mut self, now: Time, through: DeltaSeq) {
+        let counted = self.waiting.partition_point(|entry| entry.delta.seq <= through);
+        if counted > 0 {
+            self.waiting.drain(..counted);
+            self.timer.on_progress(now, self.waiting.front().is_some_and(|entry| entry.is_sent));
         }
     }
 
@@ -205,7 +220,7 @@ impl Entry {
     fn has_room(&self, window: u64, span_max: u32) -> bool {
         // Higher backpressure reopens a delta that was sealed under a lower limit.
         let is_open = !self.is_sealed || span_max > self.span_max;
-        is_open && self.sent_at.is_none() && span_to(self.delta.window, window) <= span_max
+        is_open && !self.is_sent && span_to(self.delta.window, window) <= span_max
     }
 }
 

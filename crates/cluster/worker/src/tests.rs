@@ -17,6 +17,7 @@ use super::*;
 mod cores;
 mod iterations;
 mod leases;
+mod resends;
 mod resources;
 mod standbys;
 mod states;
@@ -277,20 +278,6 @@ fn dsp_12_a_repeated_offer_is_acknowledged_without_a_second_run() {
     let message =
         Message::WorkerToManager(WorkerToManager::AttemptAccepted { attempt, fence: FENCE });
     assert_eq!(outputs, [Output::Send { to: LEADER, message }]);
-}
-
-#[test]
-fn deltas_are_sent_again_until_they_are_acknowledged() {
-    let mut bench = Bench::new();
-    let attempt = bench.run(2);
-
-    assert_eq!(deltas(&bench.window(attempt, 0)), [(1, 1, 1)]);
-    assert_eq!(deltas(&bench.window(attempt, 1)), [(2, 1, 1)]);
-    assert_eq!(deltas(&bench.at(2_000)), [(1, 1, 1), (2, 1, 1)]);
-    bench.acknowledge(attempt, 1, Pressure::None);
-    assert_eq!(deltas(&bench.at(4_000)), [(2, 1, 1)]);
-    bench.acknowledge(attempt, 2, Pressure::None);
-    assert_eq!(deltas(&bench.at(8_000)), []);
 }
 
 #[test]
