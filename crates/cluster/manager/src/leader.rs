@@ -304,14 +304,9 @@ impl Manager {
         }
     }
 
-    /// Runs a review, or postpones it if the last one was too recent.
-    pub(crate) fn review(&mut self, now: Time) {
-        let Some(earliest) = self.earliest_review() else { return };
+    /// Does all work that is due, if this manager leads.
+    fn review(&mut self, now: Time) {
         let Leadership::Leading(leading) = &mut self.leadership else { return };
-        if now < earliest {
-            leading.next_review = earliest;
-            return;
-        }
 
         // The allocator knows only committed allocations. So a review assigns cores only when all
         // earlier placements are committed or refused.

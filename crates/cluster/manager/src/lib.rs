@@ -191,6 +191,7 @@ impl Manager {
         // Routine inputs, such as metrics and unchanged worker reports, are too frequent for a
         // review each. The check comes first, because it needs the report that the input replaces.
         let is_routine = self.is_routine(now, &input);
+        let is_tick = matches!(input, Input::Tick);
         self.on_input(now, input);
         if self.is_halted {
             return;
@@ -204,7 +205,7 @@ impl Manager {
         self.blobs.tick(now);
         self.create_ledger_if_founder();
         if !is_routine {
-            self.review(now);
+            self.review_or_postpone(now, is_tick);
         }
         self.heartbeat(now);
         self.review_electorate(now);

@@ -25,8 +25,25 @@ impl Manager {
         Some(next.max(self.earliest_review()?))
     }
 
+    /// Runs a review, or schedules one.
+    ///
+    /// A leader that pauses between reviews runs them only on ticks, which its driver gives after
+    /// the inputs that have queued up. Otherwise, if a review took longer than the pause, each input
+    /// of a backlog would cause another one.
+    pub(crate) fn review_or_postpone(&mut self, now: Time, is_tick: bool) {
+        let Some(earliest) = self.earliest_review() else { return };
+        let Leadership::Leading(leading) = &mut self.leadership else { return };
+
+        let has_pause = earliest > leading.reviewed;
+        if now < earliest || (has_pause && !is_tick) {
+            leading.next_review = earliest.max(now);
+        } else {
+            self.review(now);
+        }
+    }
+
     /// The end of the pause after the last review; `None` if this manager does not lead.
-    pub(super) fn earliest_review(&self) -> Option<Time> {
+    fn earliest_review(&self) -> Option<Time> {
         let Leadership::Leading(leading) = &self.leadership else { return None };
         let size =
             u32::try_from(self.workers.len() + leading.live_attempts.len()).unwrap_or(u32::MAX);

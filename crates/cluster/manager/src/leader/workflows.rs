@@ -181,8 +181,11 @@ impl Manager {
         // The worker has named the point in the load at which it stops starting iterations. A
         // successor that is placed now can take over there without a gap. If each VU owns a unique
         // row, both attempts would use the same rows, so it is placed after this one has closed.
-        let may_overlap = !view.plan.vus_own_unique_rows(view.index);
-        if live.hands_over_at.is_some() && needs_successor && may_overlap {
+        // That test reads all steps, so it comes last.
+        if live.hands_over_at.is_some()
+            && needs_successor
+            && !view.plan.vus_own_unique_rows(view.index)
+        {
             self.continue_shard(view, index, live.hands_over_at, review);
         }
 

@@ -650,5 +650,29 @@ fn a_long_list_of_nodes_is_sent_when_it_changes_and_otherwise_at_intervals() {
     let after_a_change = list_lengths(&mut bench, 1);
 
     assert_eq!(while_steady, [601, 0, 0, 601]);
-    assert_eq!(after_a_change, [602]);
+    assert_eq!(after_a_change, [602, 0]);
+}
+
+#[test]
+fn a_large_datacenter_reviews_a_backlog_of_inputs_together() {
+    let statuses = |bench: &mut Bench| {
+        let is_status = |message: &Message| {
+            matches!(message, Message::ManagerToGate(ManagerToGate::DatacenterStatus { .. }))
+        };
+        bench.take().iter().filter(|(_, message)| is_status(message)).count()
+    };
+    let mut bench = Bench::new();
+    bench.connect_gate();
+    (1_000..1_200).for_each(|number| bench.connect_worker(NodeId(number)));
+    bench.take();
+
+    // The leader is so slow that each input arrives after the pause between reviews has ended.
+    for number in 2_000..2_020 {
+        bench.now = bench.now + Duration::from_millis(10);
+        bench.connect_worker(NodeId(number));
+    }
+    let during_backlog = statuses(&mut bench);
+    bench.wait(Duration::ZERO);
+
+    assert_eq!((during_backlog, statuses(&mut bench)), (0, 1));
 }
