@@ -100,8 +100,12 @@ impl Trees {
 
         // Many servers label every response as HTML, so a declaration overrides the label.
         let may_be_xml = has_xml_declaration || !is_labeled_html;
-        if may_be_xml && let Ok(nodes) = xml::parse(trimmed) {
-            return Ok(nodes);
+        if may_be_xml {
+            let parsed = xml::parse(trimmed);
+            // HTML cannot declare entities, so its parser would take their names for text.
+            if parsed.is_ok() || xml::declares_entities(trimmed) {
+                return parsed;
+            }
         }
 
         let page = self.html(text).map_err(Clone::clone)?;

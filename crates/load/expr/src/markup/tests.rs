@@ -168,6 +168,22 @@ fn an_unsearchable_document_differs_from_one_without_a_match() {
 }
 
 #[test]
+fn xml_that_uses_its_own_entities_is_refused_under_any_label() {
+    let order = r#"<!-- 1 --><!DOCTYPE Order [<!ENTITY shop "Acme">]><Order>&shop;</Order>"#;
+    let declared = format!(r#"<?xml version="1.0"?>{order}"#);
+    let xhtml = r#"<?xml version="1.0"?><!DOCTYPE html><html><p>a&nbsp;b</p></html>"#;
+    let text_of = |kind: &str, text: &str| {
+        XPath::new("string(/*)").unwrap().find(&Page::of(kind, text), Matches::First)
+    };
+
+    for (kind, text) in [("", order), ("text/plain", order), ("text/html", &declared)] {
+        let error = text_of(kind, text).unwrap_err();
+        assert!(error.0.contains("shop"), "{kind}: {error:?}");
+    }
+    assert_eq!(list(text_of("text/html", xhtml)), "[\"a\u{a0}b\"]");
+}
+
+#[test]
 fn ten_times_the_rows_take_ten_times_the_visits() {
     let visits = |path: &str, rows: usize| {
         let nodes = xml::parse(&format!("<r>{}</r>", "<i><n>1</n></i>".repeat(rows))).unwrap();

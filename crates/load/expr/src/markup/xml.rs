@@ -30,6 +30,19 @@ pub(super) fn parse(text: &str) -> Result<Nodes, MarkupError> {
     }
 }
 
+/// Whether a document has a document type that declares entities.
+pub(super) fn declares_entities(text: &str) -> bool {
+    let mut reader = Reader::from_str(text);
+    loop {
+        match reader.read_event() {
+            Ok(Event::DocType(doctype)) => return doctype.contains("<!ENTITY"),
+            Ok(Event::Decl(_) | Event::PI(_) | Event::Comment(_) | Event::Text(_)) => {}
+            // A document type must precede the first element.
+            Ok(_) | Err(_) => return false,
+        }
+    }
+}
+
 /// An attribute with its name as it is written, and its decoded value.
 struct Attribute<'a> {
     name: &'a str,
