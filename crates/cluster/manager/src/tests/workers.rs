@@ -668,7 +668,7 @@ fn a_large_datacenter_reviews_a_backlog_of_inputs_together() {
 
     // The leader is so slow that each input arrives after the pause between reviews has ended.
     for number in 2_000..2_020 {
-        bench.now = bench.now + Duration::from_millis(10);
+        bench.now += Duration::from_millis(10);
         bench.connect_worker(NodeId(number));
     }
     let during_backlog = statuses(&mut bench);
