@@ -76,6 +76,13 @@ class Reconstruction(TestCase):
 
         self.assertEqual([[it.status for it in seen.requests] for seen in (first, second)], [[200], [429]])
 
+    def test_the_readiness_check_is_no_request_of_a_later_connection_with_its_port(self):
+        [seen] = reconstruct([from_client(10, Flags.SYN)])
+
+        add_logged_requests([seen], "40000 2.0 0.0 200 /ok?readiness\n40000 11.0 0.5 200 /ok?vu=1\n")
+
+        self.assertEqual([it.label.vu for it in seen.requests], [1])
+
 
 class Comparisons(TestCase):
     def test_a_slow_machine_makes_no_difference(self):

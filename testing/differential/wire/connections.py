@@ -12,6 +12,8 @@ REQUEST_LINE = re.compile(rb"[A-Z]+ (/\S*) HTTP/1\.1\r\n")
 STATUS_LINE = re.compile(rb"HTTP/1\.1 (\d{3})")
 CLOSE_HEADER = re.compile(rb"\r\nconnection: *close\r\n", re.IGNORECASE)
 REPLICA_HEADER = re.compile(rb"\r\nx-replica: *(\w+)\r\n", re.IGNORECASE)
+# What the suite requests before a test, to see whether a server has started.
+READINESS_TARGET = "/ok?readiness"
 
 
 @dataclass(frozen=True)
@@ -155,6 +157,9 @@ def add_logged_requests(connections: list[Connection], log: str) -> None:
     """Adds the requests that TLS hides from the capture. `servers.NGINX_LOG_FORMAT` defines the lines."""
     for line in log.splitlines():
         port, end, duration, status, target = line.split()
+        if target == READINESS_TARGET:
+            continue
+
         answered = float(end)
         request = Request(Label.from_target(target), answered - float(duration), answered=answered, status=int(status))
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from ..processes import CannotCompare, Command, start_in, until
 from ..tls.certificates import self_sign
 from .case import REQUESTS_BEFORE_GOAWAY, Case, Setup
+from .connections import READINESS_TARGET
 from .network import Endpoint, unused_host
 
 APPS = Path(__file__).with_name("apps")
@@ -117,7 +118,7 @@ def await_page(target: Target, folder: Path) -> None:
             client = http.client.HTTPConnection(host, timeout=30)
 
         try:
-            client.request("GET", "/ok")
+            client.request("GET", READINESS_TARGET)
             return client.getresponse().read().strip() == b"ok"
         finally:
             client.close()
