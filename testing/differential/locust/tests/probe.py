@@ -1,5 +1,6 @@
 """Imported by each generated locustfile. It writes down all that the file can see, user by user."""
 
+import gc
 import hashlib
 import json
 import os
@@ -133,3 +134,5 @@ if __version__.startswith("2.29."):
     # It writes its CSV files only at intervals, and not at the end. Timers fire in their order.
     stats.CSV_STATS_INTERVAL_SEC = 0.1
     events.quitting.add_listener(lambda **_: gevent.sleep(0.3))
+    # With its version of gevent, a user can hang forever if urllib3 creates a pool while another one is collected.
+    gc.disable()
