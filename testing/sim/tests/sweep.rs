@@ -78,6 +78,11 @@ fn a_lost_worker_misses_no_load_after_a_finish_that_is_the_only_command() {
 }
 
 #[test]
+fn a_lost_worker_leaves_no_gap_if_the_director_has_never_asked_for_vus() {
+    assert_direction_holds(1_799_436_779);
+}
+
+#[test]
 fn the_gap_of_a_drain_excludes_the_time_in_which_directed_vus_still_ran() {
     assert_direction_holds(200);
 }

@@ -197,10 +197,16 @@ impl GapCheck<'_> {
             && (0..SAMPLE_NUMBERS).any(is_common)
     }
 
-    /// Whether the client has ever paused an attempt's load, or scaled it to nothing. Gaps leave
-    /// such times out.
+    /// Whether the client has ever paused an attempt's load, has scaled it to nothing, or has never
+    /// given it a VU. Gaps leave such times out.
     fn may_have_idled(&self, ran: &RanAttempt<'_>) -> bool {
         let ShardId { job, workflow, .. } = ran.id.shard;
+        let starts_without_vus = matches!(self.load, Load::ExternallyControlled { vus: 0, .. });
+        let sets_level = |steering: &Steering| steering.amounts.contains_key(&workflow);
+        if starts_without_vus && !self.oracle.steerings_of(job).any(sets_level) {
+            return true;
+        }
+
         let is_idle = |steering: &Steering| {
             let Some(&level) = steering.amounts.get(&workflow) else { return false };
             let mut times = (0..self.load.duration().as_secs()).map(Duration::from_secs);
