@@ -1,9 +1,11 @@
 import unittest
 from dataclasses import replace
+from unittest.mock import patch
 
+from ..recording import Address, Request
 from ..timeline.case import Action, Case, Count, Load, Workflow, generate
 from ..timeline.rules import Comparison
-from ..timeline.target import Entry
+from ..timeline.target import Entry, Target
 from ..timeline.trial import Observation, Performed
 
 SETUP = 3
@@ -81,3 +83,16 @@ class TimelineOracle(unittest.TestCase):
 
         self.assertEqual({action for case in cases for _, action in case.actions}, set(Action))
         self.assertEqual({workflow.load for case in cases for workflow in case.workflows}, set(Load))
+
+
+class SenderTest(unittest.TestCase):
+    def test_a_request_keeps_its_worker_when_another_worker_reuses_the_port(self):
+        target = Target(CASE)
+        client, server = Address("127.0.0.1", 40_000), Address("127.0.0.1", 8000)
+
+        for worker, is_first in (("worker-0", True), ("worker-0", False), ("worker-1", True)):
+            target.respond(Request("POST", "/steady?vu=1", client, server, is_tls=False, is_first=is_first), None)
+            with patch(f"{Target.__module__}.workers_by_port", return_value={client.port: worker}):
+                target.identify_senders({})
+
+        self.assertEqual([entry.worker for entry in target.log], ["worker-0", "worker-0", "worker-1"])
