@@ -59,7 +59,7 @@ use openraft::{ChangeMembers, Config, EmptyNode, Raft, ServerState};
 pub use crate::config::LedgerConfig;
 use crate::config::raft_settings;
 pub use crate::io::{Freshness, Input, Output, Status};
-use crate::members::{electorate, successor, voters};
+use crate::members::{electorate, may_change_members, successor, voters};
 use crate::raft::{Log, Network, Node, StateMachine};
 use crate::records::decode;
 pub use crate::records::{LEDGER_FORMAT, migration_writes};
@@ -230,13 +230,12 @@ impl Ledger {
     }
 
     fn change_electorate(&self, change: ElectorateChange) {
-        // A leader that has removed itself leads for a moment longer, and openraft would let it
-        // change a membership to which it no longer belongs.
-        if !voters(&self.metrics()).any(|voter| voter == self.node.id) {
+        // Roles repeat a change until they see its effect, so one that cannot start is dropped.
+        if !may_change_members(&self.metrics()) {
             return;
         }
 
-        // These calls fail on a follower; the caller sees that the electorate does not change.
+        // If the leadership ends midway, the caller sees that the electorate does not change.
         let raft = self.raft.clone();
         match change {
             ElectorateChange::AddLearner(learner) => spawn(async move {

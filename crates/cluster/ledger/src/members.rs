@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use hyperscale_model::{Electorate, NodeId};
+use openraft::ServerState;
 
 use crate::RaftMetrics;
 
@@ -46,6 +47,20 @@ pub(super) fn electorate(metrics: &RaftMetrics) -> Electorate {
 /// The voters of the newest membership entry in this node's log, which may be uncommitted.
 pub(super) fn voters(metrics: &RaftMetrics) -> impl Iterator<Item = NodeId> {
     metrics.membership_config.voter_ids().map(NodeId)
+}
+
+/// Whether this node may start a change of the voters or learners.
+pub(super) fn may_change_members(metrics: &RaftMetrics) -> bool {
+    // openraft refuses a change on a follower or during another change, and logs that as an error.
+    let is_leader = metrics.state == ServerState::Leader;
+    let is_committed =
+        metrics.membership_config.log_id() == metrics.committed_membership_config.log_id();
+
+    // A leader that has removed itself leads for a moment longer, and openraft would let it change
+    // a membership to which it no longer belongs.
+    let is_voter = voters(metrics).any(|voter| voter.0 == metrics.id);
+
+    is_leader && is_committed && is_voter
 }
 
 /// The other voter that has replicated the most of the leader's log.

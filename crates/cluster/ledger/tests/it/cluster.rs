@@ -689,3 +689,33 @@ fn a_leader_that_has_removed_itself_adds_no_learner() {
     let electorate = &world.electorates[&world.leader().unwrap()];
     assert_eq!((&electorate.voters, electorate.learners.len()), (&others, 0));
 }
+
+/// The errors that the consensus library logs on this thread during an action.
+fn logged_errors(action: impl FnOnce()) -> String {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt()
+        .with_max_level(tracing::Level::ERROR)
+        .with_writer(log.reopen().unwrap());
+
+    tracing::subscriber::with_default(subscriber.finish(), action);
+    std::fs::read_to_string(log.path()).unwrap()
+}
+
+#[test]
+fn a_change_that_is_repeated_or_reaches_a_follower_logs_no_error() {
+    let mut world = grown(1, 3);
+    world.run_until(Time::from_secs(3));
+    let leader = world.leader().unwrap();
+    let follower = leader % 3 + 1;
+    let voters = BTreeSet::from([NodeId(leader), NodeId(follower)]);
+
+    let errors = logged_errors(|| {
+        for node in [follower, leader, leader] {
+            world.input(node, Input::Change(ElectorateChange::SetVoters(voters.clone())));
+        }
+        world.run_until(Time::from_secs(5));
+    });
+
+    assert_eq!(errors, "");
+    assert_eq!(world.electorates[&leader].voters, voters);
+}
