@@ -63,6 +63,8 @@ class Server(ABC):
     """`programs` end in this order, and the first is the one that restarts."""
 
     crash = signal.SIGKILL
+    # A server that takes longer to shut down is killed. RabbitMQ can wait ten minutes for a queue that hangs.
+    shutdown_seconds: float = 45
     # Returns the bytes by which the server names one of its ports in a response, if it ever does.
     spell: Callable[[int], bytes] | None = None
 
@@ -91,7 +93,7 @@ class Server(ABC):
         return True
 
     def restart(self) -> None:
-        self.programs[0].stop(self.crash)
+        self.shut_down(self.programs[0])
         self.programs[0].start()
         self.await_start()
 
@@ -101,7 +103,15 @@ class Server(ABC):
 
     def stop(self) -> None:
         for program in self.programs:
-            program.stop(self.crash)
+            self.shut_down(program)
+
+    def shut_down(self, program: Program) -> None:
+        program.process.send_signal(self.crash)
+        try:
+            program.process.wait(self.shutdown_seconds)
+        except subprocess.TimeoutExpired:
+            print(f"note: {type(self).__name__} has not shut down within {self.shutdown_seconds} s, and is killed")
+            program.stop(signal.SIGKILL)
 
     def certify(self) -> None:
         """Writes a certificate for the name `db.test`, which is its own authority."""
