@@ -56,18 +56,6 @@ fn a_counter_that_adds_up_to_zero_is_in_the_summary_and_counts_are_integers() {
 }
 
 #[test]
-fn many_arrival_rates_drop_nothing_at_their_start() {
-    let script = format!(
-        "export const options = {{ scenarios: {{}}, thresholds: {{ iterations: ['count==12'] }} }};
-         for (let i = 0; i < 12; i++) options.scenarios['s' + i] =
-           {{ executor: 'constant-arrival-rate', rate: 1, duration: '1s', preAllocatedVUs: 2 }};
-         {EMPTY}"
-    );
-
-    run(&World::quiet(), &script, &[]).expect(0);
-}
-
-#[test]
 fn hosts_replace_addresses_and_a_number_is_not_masked() {
     let (world, target, replaced) = (World::new(), Recorder::start(), Recorder::start());
     let [to, from] = [&target, &replaced].map(|it| it.url.trim_start_matches("http://"));

@@ -406,3 +406,19 @@ fn a_gate_runs_the_test_and_the_flags_of_kubernetes_apply() {
     own(&world, "$K6 run --on kubernetes --workers 2 --min-workers 3 a.js")
         .refuses(104, &["--workers"]);
 }
+
+#[test]
+fn many_arrival_rates_drop_nothing_at_their_start() {
+    let world = World::quiet();
+    let script = format!(
+        "export const options = {{ scenarios: {{}}, thresholds: {{ iterations: ['count==12'] }} }};
+         for (let i = 0; i < 12; i++) options.scenarios['s' + i] =
+           {{ executor: 'constant-arrival-rate', rate: 1, duration: '1s', preAllocatedVUs: 2 }};
+         {EMPTY}"
+    );
+    world.write("test.js", script);
+
+    let ended = world.run(["run", "test.js", "-q"]);
+
+    ended.expect(0);
+}

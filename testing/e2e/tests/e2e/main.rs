@@ -18,6 +18,7 @@ mod baselines;
 mod capacity;
 mod chaos;
 #[cfg(unix)]
+mod comparing;
 mod conclusions;
 mod connection_errors;
 mod connections;
