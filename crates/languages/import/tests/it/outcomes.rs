@@ -63,6 +63,7 @@ fn the_statuses_201_and_204_are_signs_of_success() {
     check(&har(&[write(201, "", ""), write(204, "", "")]), &[], &[UNCHECKED]);
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn checks_stay_within_the_limit_on_regular_expressions() {
     let paths =

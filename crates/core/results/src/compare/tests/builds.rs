@@ -219,6 +219,7 @@ fn the_headline_names_the_typical_latency_that_has_decided() {
     }
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn the_interval_contains_the_true_change_nine_times_in_ten() {
     let contains_truth = |seed: &u64| {

@@ -71,6 +71,7 @@ fn compared(baseline: &[Summary], after: &Summary) -> Comparison {
     compare_with_runs(&runs, ComparedRun::Summary(after), None).unwrap()
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn unchanged_runs_pass_on_a_noisy_machine_with_few_or_many_steps() {
     // If the noise reaches the tolerance, a step is slower than in all five runs one time in six.
@@ -168,6 +169,7 @@ fn a_rise_beyond_all_runs_is_inconclusive_and_one_among_them_is_shown() {
     }
 }
 
+#[cfg(feature = "slow-tests")]
 #[test]
 fn an_unchanged_build_is_not_better() {
     let mut machine = Machine::new(5, 0.1);
