@@ -98,7 +98,8 @@ fn steps_and_scripts_send_and_read_what_curl_does() {
     let (mut differences, mut failures, mut requests) = (Vec::new(), 0, 0);
 
     for batch in 0..count.div_ceil(BATCH) {
-        let world = World::new();
+        // A run that waits too long for a core is inconclusive.
+        let world = World::quiet();
         let via = [Via::Nothing, Via::HttpProxy, Via::Socks][usize::try_from(batch % 3).unwrap()];
         let numbers = batch * BATCH..count.min((batch + 1) * BATCH);
         let cases: Vec<Case> = numbers.map(|number| Case::new(seed, number)).collect();

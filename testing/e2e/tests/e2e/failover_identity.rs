@@ -150,7 +150,8 @@ fn a_worker_with_fewer_cores_takes_all_indexes_of_a_drained_one() {
 #[needs("locust")]
 #[test]
 fn the_report_warns_of_a_replacement_that_began_without_the_master() {
-    let world = World::new().with_python();
+    // A worker and its Python process must start before the 30 s of the load are over.
+    let world = World::quiet().with_python();
     let target = Recorder::start();
     let mut cluster = SmallCluster::start(&world, 1);
     // A file that mentions `worker_index` would wait for the master.
