@@ -192,7 +192,7 @@ fn files_are_read_however_they_were_saved() {
 #[test]
 fn summaries_and_results_of_each_release_are_read_and_damaged_ones_crash_nothing() {
     let (world, mut random) = (World::new(), SplitMix::new(1));
-    for release in ["82e4026", "1349494", "0.2.0", "ede3cb24", "c35b14ca"] {
+    for release in ["82e4026", "1349494", "0.2.0", "ede3cb24", "c35b14ca", "b5d4cd03"] {
         for kind in ["local", "results"] {
             let run = golden(release)[kind][0].take();
             let mut bytes = run.to_string().into_bytes();

@@ -19,8 +19,10 @@ const FOURTH: &str = "ede3cb24";
 const FIFTH: &str = "c35b14ca";
 /// Data format 3 too, with checkpoints of format 3.
 pub(super) const SIXTH: &str = "checkpoints-3";
+/// Data format 3 too, with a record of how each test was started.
+pub(super) const SEVENTH: &str = "b5d4cd03";
 /// Each release adds its own files to this list, and those of earlier releases never change.
-pub(super) const RELEASES: [&str; 6] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH];
+pub(super) const RELEASES: [&str; 7] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH, SEVENTH];
 
 pub(super) fn file(release: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(release).join(name)
