@@ -40,8 +40,11 @@ use crate::storage::seal::Sealed;
 use crate::storage::shared_blobs::SharedBlobs;
 use crate::storage::worker_lock::WorkerLock;
 
-/// Blobs that are larger than this are read from the disk.
-const IN_MEMORY_MAX: usize = 64 << 10;
+/// Blobs up to this size are encrypted, because plans, scripts, and key files have private values.
+/// Larger ones are read from the disk while they are in use, and so cannot be.
+const SEALED_BYTES_MAX: usize = hyperscale_plan::PLAN_BYTES_MAX;
+/// Ends the name of an encrypted blob.
+const SEALED_SUFFIX: &str = ".sealed";
 
 /// A data directory. Without one, nothing is persisted.
 #[derive(Debug, Clone)]
@@ -254,13 +257,19 @@ impl Storage {
         bytes: &[u8],
     ) -> Result<Option<Bytes>, NodeError> {
         let Some(root) = &self.root else { return Ok(None) };
-        let path = root.join(blobs_of(role)).join(hash.to_string());
-        if !path.exists() {
-            put(&path, bytes)?;
+        let directory = root.join(blobs_of(role));
+        if bytes.len() <= SEALED_BYTES_MAX {
+            let path = directory.join(format!("{hash}{SEALED_SUFFIX}"));
+            if !path.exists() {
+                let sealed = Seal::new(&self.secret_key()?).seal(bytes);
+                put(&path, &sealed.map_err(disk(&path, "cannot encrypt the file"))?)?;
+            }
+            return Ok(None);
         }
 
-        if bytes.len() <= IN_MEMORY_MAX {
-            return Ok(None);
+        let path = directory.join(hash.to_string());
+        if !path.exists() {
+            put(&path, bytes)?;
         }
         map(&path).map(Some).map_err(disk(&path, "cannot read the file"))
     }
@@ -273,20 +282,31 @@ impl Storage {
     ) -> Result<(), NodeError> {
         for (name, path) in self.files(&blobs_of(role))? {
             // Must stay cheap: there may be thousands of blobs, and this runs for each expired job.
-            if !name.parse().is_ok_and(|hash| needed.contains(&hash)) {
+            if !name
+                .trim_end_matches(SEALED_SUFFIX)
+                .parse()
+                .is_ok_and(|hash| needed.contains(&hash))
+            {
                 remove(&path)?;
             }
         }
         Ok(())
     }
 
-    /// Maps the blobs of a role into memory. Damaged ones are removed; other nodes may have a copy.
+    /// Loads the blobs of a role. Damaged ones are removed; other nodes may have a copy.
     pub(crate) fn blobs(&self, role: Role) -> Result<Vec<Bytes>, NodeError> {
         let mut blobs = Vec::new();
         for (name, path) in self.files(&blobs_of(role))? {
             let bytes = map(&path).map_err(disk(&path, "cannot read the file"))?;
-            if BlobHash::of(&bytes).to_string() == name {
-                blobs.push(bytes);
+            let (hash, content) = match name.strip_suffix(SEALED_SUFFIX) {
+                Some(hash) => (hash, Seal::new(&self.secret_key()?).open(&bytes).map(Bytes::from)),
+                None => (name.as_str(), Ok(bytes)),
+            };
+
+            if let Ok(content) = content
+                && BlobHash::of(&content).to_string() == hash
+            {
+                blobs.push(content);
             } else {
                 tracing::error!(path = %path.display(), "damaged blob removed");
                 remove(&path)?;
@@ -377,7 +397,7 @@ mod tests {
     fn a_large_blob_leaves_memory_and_a_damaged_one_is_missing() {
         let directory = tempfile::tempdir().unwrap();
         let storage = Storage::at(directory.path()).unwrap();
-        let large = vec![7; IN_MEMORY_MAX + 1];
+        let large = vec![7; SEALED_BYTES_MAX + 1];
         let hash = BlobHash::of(&large);
 
         let stored = storage.put_blob(Role::Gate, hash, &large).unwrap();
@@ -388,6 +408,21 @@ mod tests {
         assert_eq!(storage.blobs(Role::Gate).unwrap().len(), 0);
         let again = storage.put_blob(Role::Gate, hash, &large).unwrap();
         assert_eq!(again.unwrap(), large, "it is written anew");
+    }
+
+    #[test]
+    fn a_plan_is_unreadable_on_the_disk() {
+        let directory = tempfile::tempdir().unwrap();
+        let storage = Storage::at(directory.path()).unwrap();
+        let hash = BlobHash::of(b"private plan");
+
+        storage.put_blob(Role::Gate, hash, b"private plan").unwrap();
+        storage.drop_blobs(Role::Gate, &[hash].into()).unwrap();
+
+        let file = fs::read(directory.path().join(format!("gate-blobs/{hash}.sealed"))).unwrap();
+        assert!(!file.windows(7).any(|bytes| bytes == b"private"));
+        let restarted = Storage::at(directory.path()).unwrap();
+        assert_eq!(restarted.blobs(Role::Gate).unwrap(), [b"private plan".as_slice()]);
     }
 
     #[test]
