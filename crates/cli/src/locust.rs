@@ -53,7 +53,7 @@ pub(crate) fn load_locustfile(
         !thresholds.is_empty() || sets.iter().any(|set| set.starts_with("thresholds"));
     first.configure(&run_settings(args, pace, has_thresholds, sets)?)?;
     let (file, description) = Locustfile::next_run(first)?;
-    compile(file, description, pace, &thresholds, sets)
+    compile(file, description, pace, &thresholds, sets, &args.script.behavior.not_secret)
 }
 
 fn refuse_unsupported_flags(args: &LoadArgs) -> Result<(), Failure> {
@@ -188,6 +188,7 @@ pub(crate) fn compile(
     pace: Pace,
     thresholds: &[String],
     sets: &[String],
+    public: &[String],
 ) -> Result<Test, Failure> {
     for warning in &description.warnings {
         say(&format!("warning: {warning}"));
@@ -197,9 +198,8 @@ pub(crate) fn compile(
     }
 
     let sets = pairs(sets, "--set")?;
-    let options =
-        PlanOptions { pace, thresholds, sets: &sets, is_secret: hyperscale_k6::is_secret };
+    let options = PlanOptions { pace, thresholds, sets: &sets, public };
     let compiled = hyperscale_locust::compile(description, options).map_err(Failure::invalid)?;
-    file.set_plan(&compiled.plan);
+    file.set_plan(&compiled.plan, &compiled.secrets);
     Ok(Test { compiled, script: None, locustfile: Some(file) })
 }

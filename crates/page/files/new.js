@@ -15,9 +15,11 @@ const OVERRIDE_FLAGS = { sets: "--set", thresholds: "--threshold", workflows: "-
 const newKey = () => crypto.getRandomValues(new Uint32Array(4)).join("-"); // `randomUUID` needs HTTPS.
 
 export function page(source) {
-  const input = $("text"),
-    values = {}; // What was typed for the variables of the file.
+  const input = $("text");
   let name = null, // The path of the test, if it came from a file.
+    values = {}, // What was typed for the variables of the file.
+    publicNames = [], // The variables whose values the repeated run has stored.
+    privateNames = [], // Its other variables. With their defaults, it would be another test.
     files = [], // The others: { path, bytes, base64 }.
     overrides = NO_OVERRIDES, // Those of the run that is repeated.
     found = null, // What the last check said.
@@ -49,7 +51,8 @@ export function page(source) {
       found = answer;
       ink();
       drawAnswer(found, isCode(), mend);
-      drawVariables(names, values, () => changed(CHECK_AFTER));
+      drawLacking(found, privateNames.filter(name => names.includes(name) && !values[name]));
+      drawVariables(names, values, publicNames, () => changed(CHECK_AFTER));
     } catch (error) {
       if (signal.aborted) return;
       drawUnknown("Not checked");
@@ -73,12 +76,19 @@ export function page(source) {
     changed();
   }
   /** Starts from a template, or from the test of a run with its overrides and variables. */
-  function restore({ text, sets = [], thresholds = [], workflows = [], variables = {}, missing = [] }) {
-    overrides = { sets, thresholds, workflows };
-    Object.assign(values, variables);
-    names = Object.keys(variables);
-    show("missing", missing.map(sentence => h("li", h("span.sign.ours", "!"), coded(sentence))));
+  function restore({ text, ...run }) {
+    inherit(run);
     write(text, null);
+  }
+  /** Replaces all that a draft has besides its text and its files. A new test inherits nothing. */
+  function inherit({ sets = [], thresholds = [], workflows = [], variables = {}, private_variables = [], missing = [] }) {
+    overrides = { sets, thresholds, workflows };
+    values = { ...variables };
+    publicNames = Object.keys(variables);
+    privateNames = private_variables;
+    names = [...publicNames];
+    show("variables");
+    show("missing", missing.map(sentence => h("li", h("span.sign.ours", "!"), coded(sentence))));
   }
   function removeOverride(kind, value) {
     overrides = { ...overrides, [kind]: overrides[kind].filter(other => other !== value) };
@@ -98,8 +108,7 @@ export function page(source) {
     files = [...files.filter(other => other !== file), ...before];
     found = null;
     $("from").value = "";
-    overrides = NO_OVERRIDES;
-    show("missing");
+    if (file.path !== name) inherit({});
     write(text, file.path);
   }
   /** Takes files; `choose` says which of them is the test, if any. */
@@ -140,15 +149,16 @@ export function page(source) {
   }
 
   const begin = tests => {
-    const wanted = Math.max(0, tests.findIndex(({ name }) => name === query.get("from"))),
+    const named = tests.findIndex(({ name }) => name === query.get("from")),
+      wanted = named >= 0 ? named : tests.findIndex(({ job }) => !job),
       text = ({ name, about }) => (about ? `${name}: ${about}` : `${name}: last run`);
     show("from", h("option", { value: "", disabled: true }, "your files"), tests.map((test, i) => h("option", { value: i }, text(test))));
     // Another choice may have been made while the test of a run was loading.
     const choose = async () => {
       const chosen = $("from").value,
         test = tests[chosen],
-        restored = test.job ? await source.testOf(test.job) : test;
-      if ($("from").value === chosen) restore(restored);
+        { text } = test.job ? await source.testOf(test.job) : test;
+      if ($("from").value === chosen) restore({ text });
     };
     $("from").onchange = choose;
 
@@ -174,6 +184,12 @@ export function page(source) {
   });
   $("start").onclick = start;
   $("like-k6").onchange = () => changed();
+  $("reveal").onchange = () => drawVariables(names, values, publicNames, () => changed(CHECK_AFTER));
+  // Whoever replaces the whole text writes another test than the one of the earlier run.
+  input.addEventListener("beforeinput", () => {
+    const isReplaced = input.selectionEnd - input.selectionStart >= input.value.trim().length;
+    if (isReplaced) inherit({});
+  });
   input.oninput = () => changed(CHECK_AFTER);
   addEventListener("resize", () => found?.plan && drawLoad(found.plan));
 }
@@ -314,10 +330,19 @@ function drawAnswer(found, isCode, mend) {
   ], datacenters));
 }
 
-function drawVariables(names, values, changed) {
+/** Keeps a repeated run from starting until its private variables have values again. */
+function drawLacking({ plan }, lacking) {
+  if (!plan || lacking.length === 0) return;
+  show("verdict", h("span.bad", "✗ "), coded(`Enter \`${lacking.join("`, `")}\` under Variables`));
+  show("because", "The run had private values, which were not stored.");
+  Object.assign($("start"), { disabled: true, title: "Enter the variables first" });
+}
+
+function drawVariables(names, values, publicNames, changed) {
+  $("reveal-row").hidden = names.length === 0;
   show("variables-say", names.length ? "empty ones are not set" : "none");
   show("variables", names.map(name => {
-    const isSecret = /secret|token|password|key|^__masked_/i.test(name),
+    const isSecret = !$("reveal").checked && !publicNames.includes(name),
       oninput = ({ target }) => {
         values[name] = target.value;
         changed();

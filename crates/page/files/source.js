@@ -98,7 +98,7 @@ export async function compare(before, after) {
 /** Tests to start from: [{ name, about, text, job }]. Only those that have run have a job. */
 export const tests = () => get("tests");
 
-/** The test of a run as a draft, with `missing`: the sentences that say what was not stored. */
+/** The test of a run as a draft, with the names of its `private_variables`, and `missing`: sentences about what is not repeated. */
 export const testOf = job => get(`jobs/${encodeURIComponent(job)}/test`);
 
 /**

@@ -13,7 +13,7 @@ use compiler::{Outcome, Test, compile};
 use hyperscale_api::{Checked, DatacenterView, Draft, KnownTest, Needed, Problem, Submission};
 use hyperscale_gate::{Reply, Request as GateRequest};
 use hyperscale_model::JobId;
-use hyperscale_plan::{Datacenters, Plan, Split, blanks};
+use hyperscale_plan::{Datacenters, Plan, Split};
 use hyperscale_report::{Assumptions, outline};
 use hyperscale_results::{ChartPlan, Share};
 use hyperscale_yaml::TEMPLATES;
@@ -152,7 +152,7 @@ pub(crate) async fn list(State(api): State<Api>) -> HandlerResult {
     let recent = recent.into_iter().map(|(name, text, job)| KnownTest {
         name,
         about: None,
-        text: blanks::replace_masks(&text),
+        text: hyperscale_migrate::source_with_blanks(&text),
         job: Some(job),
     });
     let templates = TEMPLATES.iter().map(|template| KnownTest {

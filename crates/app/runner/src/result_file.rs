@@ -137,6 +137,7 @@ fn parse(bytes: &[u8]) -> Result<StoredRun, ResultFileError> {
         // `from_str` would make serde compile a second copy of the code that reads a summary.
         let mut summary = with_failure_counts(serde_json::from_slice(text.as_bytes())?);
         hyperscale_migrate::restore_client_part(&mut summary);
+        hyperscale_migrate::hide_in_summary(&mut summary);
         StoredRun::Summary(summary.into())
     } else if has("root_group") {
         return Err(ResultFileError::Other("a summary in the format of k6"));

@@ -36,7 +36,7 @@ const COMMANDS: [&str; 4] = ["run", "submit", "plan", "capacity"];
 const GROUPS: [(&str, &[&str]); 8] = [
     ("Search", &["max-rate", "start-rate", "time-limit", "trial", "warm-up", "find-bottleneck"]),
     ("Set the load", &["vus", "duration", "rate", "iterations", "stage", "cores"]),
-    ("Choose what runs", &["workflow", "environment", "env", "env-file", "set"]),
+    ("Choose what runs", &["workflow", "environment", "env", "env-file", "not-secret", "set"]),
     ("Check that a test works", &["smoke", "debug", "step", "force"]),
     (
         "Send requests",

@@ -176,6 +176,7 @@ impl GivenFlags {
             invocation.variables.retain(|variable| !self.sets_variable(&variable.name));
         }
         invocation.command = Some(line);
+        recorder.hide_values(&mut test.plan, &mut test.secrets);
     }
 
     /// Whether the user has set this flag, as opposed to its default. `name` has its dashes.

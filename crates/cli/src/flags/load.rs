@@ -219,8 +219,8 @@ pub(crate) struct BehaviorArgs {
     /// Behave like k6 wherever Hyperscale normally differs from k6
     #[arg(long, help_heading = SCRIPTS)]
     pub(crate) like_k6: bool,
-    /// Do not treat this variable as a secret, even if its name looks sensitive; repeatable
-    #[arg(long, help_heading = SCRIPTS, value_name = "NAME")]
+    /// Let results and logs show the value of this variable, constant, or header; repeatable
+    #[arg(long, value_name = "NAME")]
     pub(crate) not_secret: Vec<String>,
     /// Set by a command whose VUs run in its own process.
     #[arg(skip)]

@@ -9,7 +9,7 @@ mod from_url;
 mod load_flags;
 mod settings;
 mod test_file;
-mod variables;
+pub(crate) mod variables;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -26,6 +26,7 @@ use self::load_flags::{has_load_flags, load_override, replaced_load_warning};
 pub(crate) use self::settings::parse_headers;
 use self::settings::{TestKind, setting_overrides};
 pub(crate) use self::test_file::{TestFile, is_test_run};
+use self::variables::EnvFiles;
 use crate::flags::address::as_url;
 use crate::flags::load::LoadArgs;
 use crate::flags::locust::LocustfileArgs;
@@ -131,8 +132,15 @@ pub(crate) fn load_file(source: &str, args: &LoadArgs) -> Result<Test, Failure> 
     {
         return Err(Failure::invalid(hint));
     }
-    let variables = variables::file_variables(args)?;
-    let script_args = &variables::with_script_variables(args, &variables);
+    let env_files = EnvFiles::read(args)?;
+    let mut test = compile_file(source, args, &env_files)?;
+    env_files.check(&test.compiled, args)?;
+    env_files.record(&mut test.compiled, args);
+    Ok(test)
+}
+
+fn compile_file(source: &str, args: &LoadArgs, env_files: &EnvFiles) -> Result<Test, Failure> {
+    let script_args = &env_files.script_args(args);
 
     if is_locustfile(source) {
         refuse_auth(args)?;
@@ -163,9 +171,7 @@ pub(crate) fn load_file(source: &str, args: &LoadArgs) -> Result<Test, Failure> 
         )));
     }
 
-    let compiled = compile_yaml(source, &file, &variables::with_yaml_variables(args, variables)?)?;
-    variables::refuse_undeclared(&compiled.plan, args)?;
-    Ok(compiled.into())
+    compile_yaml(source, &file, &env_files.yaml_args(args)?).map(Test::from)
 }
 
 fn refuse_auth(args: &LoadArgs) -> Result<(), Failure> {

@@ -61,6 +61,9 @@ pub(crate) struct LocustArgs {
     /// Set a key from the YAML test format, such as run.datacenters=all; repeatable
     #[arg(long = "set", value_name = "PATH=VALUE")]
     sets: Vec<String>,
+    /// Let results and logs show the value of this variable or option; repeatable
+    #[arg(long, value_name = "NAME")]
+    not_secret: Vec<String>,
     /// Open the web UI to watch the test. The UI stays available until you press Ctrl-C
     #[arg(long, conflicts_with = "gate")]
     open: bool,
@@ -248,7 +251,8 @@ async fn run_headless(
         Err(LoadError::Ended(code)) => return Ok(Some(code)),
         described => described?,
     };
-    let test = locust::compile(file, description, pace, &args.thresholds, &args.sets)?;
+    let test =
+        locust::compile(file, description, pace, &args.thresholds, &args.sets, &args.not_secret)?;
 
     let mut ended = RunOutcome::default();
     let exit = run(args, test, cores, &mut ended).await?;

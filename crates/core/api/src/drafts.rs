@@ -33,8 +33,10 @@ pub struct StoredTest {
     pub thresholds: Vec<String>,
     /// The workflows that were selected.
     pub workflows: Vec<String>,
-    /// The variables that the test has read, except for secrets.
+    /// The public variables that the test has read.
     pub variables: BTreeMap<String, String>,
+    /// The names of its other variables. Their values were not stored, and must be entered again.
+    pub private_variables: Vec<String>,
     /// Sentences that say why the draft does not repeat the run exactly.
     pub missing: Vec<String>,
 }

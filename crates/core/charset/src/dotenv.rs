@@ -38,6 +38,15 @@ pub enum DotenvError {
         /// Counted from 1.
         line: usize,
     },
+    /// A reference has no value. The message omits its name, which may be the end of a password.
+    #[error(
+        "line {line} refers to a variable that is not set; if its `$` is part of the value, put \
+         the value in single quotes, and otherwise set the variable or write `${{NAME:-}}`"
+    )]
+    Unset {
+        /// Counted from 1.
+        line: usize,
+    },
     /// A reference such as `${NAME:?}` has no value.
     #[error("line {line} requires the variable `{name}`, which is not set")]
     Required {

@@ -10,6 +10,7 @@
 
 mod client_verdicts;
 mod plan_1;
+mod private_values;
 mod result_1;
 #[cfg(test)]
 #[path = "../../results/src/sample.rs"]
@@ -26,6 +27,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 pub use crate::client_verdicts::{restore_client_part, verdict_in_note};
+pub use crate::private_values::{hide_in_summary, source_with_blanks};
 use crate::untyped::Untyped;
 
 /// Untyped JSON takes many times its size in memory. A plan of format 1 has up to 1 MiB, and
@@ -112,6 +114,7 @@ fn migrate_result(
             RESULT_FORMAT.check(result.format, result.written_by.as_deref())?;
             result.locate_ramp_limit();
             restore_client_part(&mut result.summary);
+            private_values::hide_in_result(&mut result);
             return Ok(result);
         }
         other => other,
@@ -124,7 +127,9 @@ fn migrate_result(
 
     // Results of format 1 have no version of their own.
     if json.pointer("/plan/format").and_then(Value::as_u64) == Some(1) {
-        return result_1::read(json);
+        let mut result = result_1::read(json)?;
+        private_values::hide_in_result(&mut result);
+        return Ok(result);
     }
     current
 }

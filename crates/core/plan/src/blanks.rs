@@ -1,8 +1,7 @@
 //! Blanks stand for the values that were masked in a stored test file.
 //!
-//! A mask is only for display. Before stored text becomes input again, each mask is replaced by the
-//! name of a blank, such as `__MASKED_PASSWORD_1__`. The compiler refuses the test until a variable of
-//! that name fills it.
+//! A stored test file has a blank such as `__MASKED_PASSWORD_1__` in the place of each credential.
+//! The compiler refuses the test until a variable of that name fills it. Reports show a mask instead.
 
 use std::ops::Range;
 
@@ -18,21 +17,20 @@ pub fn named(name: &str) -> String {
     format!("{PREFIX}{name}{SUFFIX}")
 }
 
-/// Replaces each mask by a blank, which is named after the last word before it.
+/// A blank that is named after the last word of `label`, and that `is_taken` accepts as new.
 #[must_use]
-pub fn replace_masks(text: &str) -> String {
-    let mut pieces = text.split(MASK);
-    let mut replaced = pieces.next().unwrap_or_default().to_owned();
+pub fn numbered(label: &str, is_taken: impl Fn(&str) -> bool) -> String {
+    let word = words(label).pop().filter(|word| word.chars().all(|c| c.is_ascii_alphabetic()));
+    let word = word.as_deref().unwrap_or("value").to_ascii_uppercase();
 
-    for (number, piece) in (1..).zip(pieces) {
-        let line = replaced.rsplit('\n').next().unwrap_or_default();
-        let label = words(line).pop().filter(|word| word.chars().all(|c| c.is_ascii_alphabetic()));
-        let label = label.as_deref().unwrap_or("value").to_ascii_uppercase();
+    let mut candidates = (1..=u32::MAX).map(|number| named(&format!("{word}_{number}")));
+    candidates.find(|blank| !is_taken(blank)).unwrap_or_default()
+}
 
-        replaced.push_str(&named(&format!("{label}_{number}")));
-        replaced.push_str(piece);
-    }
-    replaced
+/// Replaces each blank by a mask.
+#[must_use]
+pub fn as_masks(text: &str) -> String {
+    fill(text, &|_| Some(MASK.to_owned())).unwrap_or_default()
 }
 
 /// Whether a variable is one that fills a blank.
@@ -84,21 +82,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_mask_becomes_a_blank_that_must_be_filled() {
-        let text = replace_masks("json: { password: *** }\nauthorization: Bearer ***\n***");
+    fn each_blank_must_be_filled() {
+        let password = numbered("json: { password", |blank| blank.ends_with("_1__"));
+        let text = format!("{password} *** {}", numbered("", |_| false));
         let only_password = |name: &str| name.contains("PASSWORD").then(|| "a".to_owned());
 
-        assert_eq!(
-            text,
-            "json: { password: __MASKED_PASSWORD_1__ }\nauthorization: Bearer __MASKED_BEARER_2__\n__MASKED_VALUE_3__"
-        );
-        assert_eq!(
-            fill(&text, &only_password).unwrap_err(),
-            ["__MASKED_BEARER_2__", "__MASKED_VALUE_3__"]
-        );
-        assert_eq!(
-            fill(&text, &|_| Some("a".to_owned())).unwrap(),
-            "json: { password: a }\nauthorization: Bearer a\na"
-        );
+        assert_eq!(text, "__MASKED_PASSWORD_2__ *** __MASKED_VALUE_1__");
+        assert_eq!(fill(&text, &only_password).unwrap_err(), ["__MASKED_VALUE_1__"]);
+        assert_eq!(fill(&text, &|_| Some("a".to_owned())).unwrap(), "a *** a");
+        assert_eq!(as_masks(&text), "*** *** ***");
     }
 }

@@ -4,19 +4,24 @@
 //! with a JWT. A server may repeat it without the label, or in another encoding. So a [`Redactor`]
 //! first learns the values from a request and its response, and then masks them like declared secrets.
 
+mod in_paths;
 mod in_plan;
 mod labels;
 mod names;
 #[cfg(test)]
 mod tests;
 
+use std::ops::Range;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+pub use in_paths::CredentialSegments;
 pub use labels::{Syntax, mask_labeled, mask_source_line};
 pub use names::{is_secret, words};
 
 use crate::context::Secrets;
-use crate::mask::decodings;
+use crate::mask::{decodings, merged};
+use crate::private_values::is_distinctive;
 
 /// The limit bounds the work for a response that is a long list of tokens.
 const VALUES_MAX: usize = 2_000;
@@ -53,6 +58,8 @@ impl Redactor {
         let mut values = decodings(as_sent);
         values.extend(basic_password(as_sent));
 
+        // A value such as `demo` is masked only beside its label: masking it everywhere would garble
+        // the report, and so reveal it.
         for value in values.into_iter().filter(|value| is_distinctive(value)) {
             if self.known.0.len() < VALUES_MAX
                 && !self.known.0.values().any(|known| *known == value)
@@ -67,6 +74,17 @@ impl Redactor {
     #[must_use]
     pub const fn known(&self) -> &Secrets {
         &self.known
+    }
+
+    /// Returns the places of the credentials in a value of a test file, in order. `field` is its key.
+    #[must_use]
+    pub fn find_in_test(&self, field: &str, value: &str) -> Vec<Range<usize>> {
+        let mut found = self.known.find(value, false);
+        found.extend(labels::find(value, Syntax::TestFile));
+        if !value.contains("${") {
+            found.extend(labels::in_field(field, value));
+        }
+        merged(value, found)
     }
 
     /// Replaces every credential in `text`.
@@ -97,12 +115,4 @@ impl Secrets {
 fn basic_password(encoded: &str) -> Option<String> {
     let decoded = String::from_utf8(STANDARD.decode(encoded).ok()?).ok()?;
     Some(decoded.split_once(':')?.1.to_owned())
-}
-
-/// Whether a value is unlikely to appear by chance. Other values, such as `demo`, are masked only
-/// beside their labels: masking them everywhere would garble the report, and so reveal them.
-fn is_distinctive(value: &str) -> bool {
-    let is_word = value.bytes().all(|byte| byte.is_ascii_lowercase());
-    let length_min = if is_word { 9 } else { 6 };
-    value.len() >= length_min
 }

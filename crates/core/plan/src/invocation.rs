@@ -1,8 +1,9 @@
 //! How a test was started: everything outside of its file that has shaped it.
 //!
-//! A plan carries this record into its result, so the record never contains a credential. Where a
-//! value has one, the record names a variable instead, through which a repetition must supply it.
+//! A plan carries this record into its result, so the record never contains a private value. It
+//! names a variable instead, through which a repetition must supply that value.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,9 @@ pub struct Invocation {
     /// The environment variables that the test has read.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub variables: Vec<Argument>,
+    /// The names of those variables that a flag has set, through `--env` or `--env-file`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub set_by_flags: Vec<String>,
     /// The names of the secrets that a test file declares.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<String>,
@@ -30,6 +34,10 @@ pub struct Invocation {
     /// `--rate` appear here as the `--set` that they stand for.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<Argument>,
+    /// The names that the test or the user has marked as public. It is absent in the records of
+    /// releases that took all values for public, unless their names looked secret.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub public: Option<BTreeSet<String>>,
 }
 
 /// The parts of a command line that decide what a test does, and where.
@@ -85,6 +93,18 @@ impl Invocation {
         self.command.as_ref().map_or(&self.changes, |command| &command.overrides)
     }
 
+    /// The names of the variables whose values are private, from the environment or from `--env`.
+    pub fn private_variables(&self) -> impl Iterator<Item = &str> {
+        let arguments = self.variables.iter().chain(self.overrides());
+        arguments.filter(|argument| argument.secret.is_some()).filter_map(|argument| match argument
+            .name
+            .as_str()
+        {
+            "--env" => argument.value.as_ref()?.strip_suffix('='),
+            name => Some(name).filter(|name| !name.starts_with('-')),
+        })
+    }
+
     /// The command for a POSIX shell that repeats the test with the same random values. The shell
     /// refuses it until the variable of each secret is set. Without a file name, it says `FILE`.
     #[must_use]
@@ -120,13 +140,15 @@ impl Invocation {
     /// The command that searches for the capacity of the same test, with the same target.
     #[must_use]
     pub fn search_command(&self, max_rate: f64) -> String {
-        const OWN_FLAGS: [&str; 9] = [
+        const OWN_FLAGS: [&str; 11] = [
             "--bandwidth",
             "--env",
+            "--env-file",
             "--environment",
             "--gate",
             "--host",
             "--insecure",
+            "--not-secret",
             "--set",
             "--threshold",
             "--workflow",
@@ -144,9 +166,11 @@ impl Invocation {
         line.join(" ")
     }
 
-    /// The name of the program, after the variables that the test has read.
+    /// The name of the program, after the variables that the test has read from the shell.
     fn program_words(&self) -> Vec<String> {
-        let is_settable = |name: &str| is_shell_name(name) && !blanks::is_blank(name);
+        let is_settable = |name: &String| {
+            is_shell_name(name) && !blanks::is_blank(name) && !self.set_by_flags.contains(name)
+        };
         let settable = self.variables.iter().filter(|variable| is_settable(&variable.name));
         let assignments =
             settable.map(|variable| format!("{}={}", variable.name, shell_value(variable)));

@@ -52,7 +52,8 @@ pub struct Plan {
     /// The values of `vars`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub vars: BTreeMap<String, Value>,
-    /// The declared environment variables with the values that the client found.
+    /// The environment variables that the test reads, with the values that the client found. Nodes
+    /// store a plan encrypted, and its result has the private values masked.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub env: BTreeMap<String, String>,
     /// The names of the declared secrets. A plan never contains their values.
@@ -91,7 +92,7 @@ pub struct Plan {
     /// What a worker must support to run the test.
     #[serde(default, skip_serializing_if = "Capabilities::is_empty")]
     pub needs: Capabilities,
-    /// The test file as it was written, for the report. Absent if the test came from a URL.
+    /// The test file, with [`crate::blanks`] for its credentials. Absent if the test came from a URL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
     /// How the test was started. Absent in the plans of earlier releases.

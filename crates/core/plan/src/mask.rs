@@ -4,13 +4,19 @@
 //! nested ones, and each decoded byte keeps its source range. The source ranges of matches are
 //! masked. Listing the encodings of each secret would not work: a client may encode more characters
 //! than it has to, in upper or lower case.
+//!
+//! Private values are often ordinary words, so they are masked more sparingly than declared secrets:
+//! never within the origin of a URL, and a short one only as a whole word.
+
+mod serialized;
 
 use std::ops::Range;
 
 use crate::context::Secrets;
+use crate::private_values::{UrlParts, is_distinctive};
 
 /// The replacement for a secret.
-pub(crate) const MASK: &str = "***";
+pub const MASK: &str = "***";
 
 /// Number of nested encodings that are decoded, such as base64 in a form.
 const LAYERS: usize = 2;
@@ -57,43 +63,84 @@ impl Secrets {
         if self.is_empty() {
             return text.to_owned();
         }
+        replace_with_masks(text, self.find(text, is_truncated))
+    }
 
-        let in_urls: Vec<String> = self.0.values().map(|secret| in_url(secret)).collect();
+    /// Returns the ranges of a text that have a secret, in any order.
+    pub(crate) fn find(&self, text: &str, is_truncated: bool) -> Vec<Range<usize>> {
+        let values = || self.strict_values().chain(self.private_values());
+        let in_urls: Vec<String> = values().map(in_url).collect();
         let in_urls = in_urls.iter().filter(|secret| secret.len() >= LONG_BYTES);
-        let non_ascii = self.0.values().filter(|secret| !secret.is_ascii());
-        let misread: Vec<String> = non_ascii.flat_map(|secret| misreadings(secret)).collect();
-        let mut secrets: Vec<&[u8]> = (self.0.values().chain(in_urls).chain(&misread))
-            .map(String::as_bytes)
+        let non_ascii = values().filter(|secret| !secret.is_ascii());
+        let misread: Vec<String> = non_ascii.flat_map(misreadings).collect();
+        let mut secrets: Vec<&[u8]> = (values().chain(in_urls.chain(&misread).map(String::as_str)))
+            .map(str::as_bytes)
             .filter(|secret| !secret.is_empty())
             .collect();
         secrets.sort_unstable();
+        secrets.dedup();
 
-        let mut found = Vec::new();
+        let mut found = Matches { secrets: self, text, ranges: Vec::new() };
         DecodedText::of(text.as_bytes(), is_truncated).search(&secrets, LAYERS, &mut found);
-        replace_with_masks(text, found)
+        found.ranges
+    }
+}
+
+/// The places of a text that are to be masked.
+struct Matches<'a> {
+    secrets: &'a Secrets,
+    text: &'a str,
+    ranges: Vec<Range<usize>>,
+}
+
+impl Matches<'_> {
+    /// Adds the `source` of a `value` that was found, unless a private value may show there.
+    fn add(&mut self, value: &[u8], source: Range<usize>, is_within_word: bool) {
+        let is_value = |known: &&str| known.as_bytes() == value;
+        let may_show = self.secrets.strict_values().find(is_value).is_none()
+            && self.secrets.private_values().find(is_value).is_some_and(|private| {
+                (is_within_word && !is_distinctive(private)) || self.is_in_origin(&source)
+            });
+        if !may_show {
+            self.ranges.push(source);
+        }
+    }
+
+    fn is_in_origin(&self, range: &Range<usize>) -> bool {
+        let before = &self.text[..self.text.floor_char_boundary(range.start)];
+        before.rfind("://").is_some_and(|separator| {
+            let UrlParts { host, rest, .. } = UrlParts::after_scheme(&self.text[separator + 3..]);
+            let end = self.text.len() - rest.len();
+            end - host.len() <= range.start && range.end <= end
+        })
     }
 }
 
 /// Replaces byte ranges, which may overlap and may split characters.
-fn replace_with_masks(text: &str, mut found: Vec<Range<usize>>) -> String {
-    found.sort_unstable_by_key(|range| range.start);
-
+pub(crate) fn replace_with_masks(text: &str, found: Vec<Range<usize>>) -> String {
     let mut masked = String::with_capacity(text.len());
-    let mut done = 0;
-    for Range { start, end } in found {
-        if end <= done {
-            continue;
-        }
-        // Secrets that overlap or touch share one mask, so that their boundaries do not show.
-        if start > done || done == 0 {
-            masked.push_str(&text[done..text.floor_char_boundary(start).max(done)]);
-            masked.push_str(MASK);
-        }
-        done = text.ceil_char_boundary(end);
+    let mut copied = 0;
+    for range in merged(text, found) {
+        masked.extend([&text[copied..range.start], MASK]);
+        copied = range.end;
     }
+    masked + &text[copied..]
+}
 
-    masked.push_str(&text[done..]);
-    masked
+/// Sorts byte ranges, and extends them to whole characters. Those that overlap or touch become one,
+/// so that the boundaries of secrets do not show.
+pub(crate) fn merged(text: &str, mut ranges: Vec<Range<usize>>) -> Vec<Range<usize>> {
+    ranges.sort_unstable_by_key(|range| range.start);
+
+    let mut merged: Vec<Range<usize>> = Vec::new();
+    for Range { start, end } in ranges {
+        let (start, end) = (text.floor_char_boundary(start), text.ceil_char_boundary(end));
+        match merged.last_mut() {
+            Some(last) if start <= last.end => last.end = last.end.max(end),
+            Some(_) | None => merged.push(start..end),
+        }
+    }
+    merged
 }
 
 /// A value as it was sent, and as it reads if it was encoded for a URL, a form, or JSON.
@@ -185,7 +232,7 @@ impl DecodedText {
     }
 
     /// Collects the source ranges of sorted secrets, decoding up to `layers` more layers.
-    fn search(&self, secrets: &[&[u8]], layers: usize, found: &mut Vec<Range<usize>>) {
+    fn search(&self, secrets: &[&[u8]], layers: usize, found: &mut Matches<'_>) {
         // `layers` counts down from `LAYERS`, so a short secret is sought only in the original text
         // and after one decoding.
         let is_sought = |secret: &&[u8]| secret.len() >= LONG_BYTES || layers + 1 >= LAYERS;
@@ -215,7 +262,7 @@ impl DecodedText {
     }
 
     /// Collects the source ranges of sorted, nonempty secrets in this layer only.
-    fn find(&self, secrets: &[&[u8]], found: &mut Vec<Range<usize>>) {
+    fn find(&self, secrets: &[&[u8]], found: &mut Matches<'_>) {
         let mut is_start = [false; 256];
         for secret in secrets {
             is_start[usize::from(secret[0])] = true;
@@ -228,7 +275,11 @@ impl DecodedText {
 
             let rest = &self.bytes[at..];
             if let Some(length) = longest_prefix(secrets, rest) {
-                found.push(self.sources[at].start..self.sources[at + length - 1].end);
+                let neighbors = at.checked_sub(1).into_iter().chain([at + length]);
+                let is_within_word =
+                    neighbors.filter_map(|at| self.bytes.get(at)).any(u8::is_ascii_alphanumeric);
+                let source = self.sources[at].start..self.sources[at + length - 1].end;
+                found.add(&rest[..length], source, is_within_word);
             }
 
             // The truncation may split a secret, which then sorts right after the remaining text.
@@ -236,7 +287,7 @@ impl DecodedText {
                 && let Some(next) = secrets.get(secrets.partition_point(|secret| *secret <= rest))
                 && next.starts_with(rest)
             {
-                found.push(self.sources[at].start..truncated_at);
+                found.ranges.push(self.sources[at].start..truncated_at);
             }
         }
     }

@@ -6,7 +6,7 @@ use hyperscale_model::{JobId, ORIGINS_MAX};
 use hyperscale_plan::{Argument, Plan, blanks};
 use serde::{Deserialize, Serialize};
 
-/// The test as it ran. It has the names of secrets, but not their values.
+/// The test as it ran. It has the names of private values, but not the values.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 #[serde(default)]
@@ -18,20 +18,24 @@ pub struct EffectiveTest {
     pub has_more_targets: bool,
     /// The entry of the test's `environments` that was used.
     pub environment: Option<String>,
-    /// The flags that have changed the test, with `***` for secrets.
+    /// The flags that have changed the test, with `***` for private values.
     pub overrides: Vec<String>,
-    /// The environment variables that the test has read, with `***` for secrets.
+    /// The environment variables that the test has read, with `***` for private values.
     pub variables: BTreeMap<String, String>,
     /// The names of its secrets, and of the variables from which `repeat` takes them.
     pub secrets: BTreeSet<String>,
     /// The command for a POSIX shell that repeats the test with the same random values.
     pub repeat: Option<String>,
+    /// The variables that the test or the user has marked as public.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub public: Option<BTreeSet<String>>,
 }
 
 impl EffectiveTest {
     /// `origins` are the servers that the metrics name. A client of an earlier release has not
     /// recorded how it started its test, so only these are known.
-    pub(crate) fn of(job: JobId, plan: &Plan, origins: &[String]) -> Self {
+    #[must_use]
+    pub fn of(job: JobId, plan: &Plan, origins: &[String]) -> Self {
         let reached = Self {
             targets: origins.iter().take(ORIGINS_MAX).cloned().collect(),
             has_more_targets: origins.len() > ORIGINS_MAX,
@@ -53,6 +57,7 @@ impl EffectiveTest {
             variables: variables.filter_map(shown).collect(),
             secrets: secrets.cloned().collect(),
             repeat: repeating_command(job, plan),
+            public: invocation.public.clone(),
             ..reached
         }
     }

@@ -18,6 +18,7 @@ const URLS_MAX: usize = 10_000;
 #[derive(Debug)]
 pub(crate) struct RequestParts {
     by_name_or_url: BTreeMap<String, Vec<CachedPart>>,
+    masked_patterns: BTreeMap<String, String>,
     secrets: Secrets,
 }
 
@@ -31,7 +32,11 @@ struct CachedPart {
 
 impl RequestParts {
     pub(crate) fn new(secrets: &Secrets) -> Self {
-        Self { by_name_or_url: BTreeMap::new(), secrets: secrets.clone() }
+        Self {
+            by_name_or_url: BTreeMap::new(),
+            masked_patterns: BTreeMap::new(),
+            secrets: secrets.clone(),
+        }
     }
 
     /// The part of a step to which a request belongs: by its name, or else by its URL pattern.
@@ -51,7 +56,8 @@ impl RequestParts {
             return cached.part;
         }
 
-        let part = recorder.part(step, &self.label(method, url, name));
+        let label = self.label(method, url, name);
+        let part = recorder.part(step, &label);
         if self.by_name_or_url.len() < URLS_MAX && key.len() <= URL_BYTES_MAX {
             let parts = self.by_name_or_url.entry(key.to_owned()).or_default();
             parts.push(CachedPart { step, method: method.to_owned(), part });
@@ -59,13 +65,30 @@ impl RequestParts {
         part
     }
 
-    fn label(&self, method: &str, url: &str, name: Option<&str>) -> String {
+    fn label(&mut self, method: &str, url: &str, name: Option<&str>) -> String {
         let path = match name {
             Some(name) => self.secrets.mask_name(name),
-            None => url_pattern(&self.secrets.mask(url)),
+            None => self.masked_pattern(url),
         };
         let label = format!("{method} {path}");
         label.chars().filter(|c| !c.is_control()).take(NAME_CHARS_MAX).collect()
+    }
+
+    /// Masking costs about as much as a request, so URLs that differ only in IDs are masked once.
+    fn masked_pattern(&mut self, url: &str) -> String {
+        let pattern = url_pattern(url);
+        if self.secrets.is_empty() {
+            return pattern;
+        }
+        if let Some(masked) = self.masked_patterns.get(&pattern) {
+            return masked.clone();
+        }
+
+        let masked = url_pattern(&self.secrets.mask(url));
+        if self.masked_patterns.len() < URLS_MAX && pattern.len() <= URL_BYTES_MAX {
+            self.masked_patterns.insert(pattern, masked.clone());
+        }
+        masked
     }
 }
 

@@ -176,8 +176,9 @@ fn environment_json(bundle: &Bundle, work: &Work) -> String {
     variables.extend(work.plan.env.clone());
 
     for (name, value) in &work.secrets.0 {
-        let is_internal =
-            name == ARRAYS_KEY || work.plan.net.secrets().any(|secret| secret == name);
+        let is_internal = name == ARRAYS_KEY
+            || hyperscale_plan::Secrets::is_internal(name)
+            || work.plan.net.secrets().any(|secret| secret == name);
         if !is_internal {
             variables.insert(name.clone(), value.clone());
         }

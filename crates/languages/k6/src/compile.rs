@@ -11,6 +11,7 @@ mod tls;
 mod workflows;
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -33,7 +34,7 @@ use crate::loaded::Loaded;
 use crate::policies::script_policies;
 use crate::scenario::{self, Scenario};
 use crate::script::{SUMMARY_TIMEOUT, Script};
-use crate::secrets::{is_secret, read_sources};
+use crate::secrets::read_sources;
 use crate::settings::{Notice, Settings};
 use crate::table::{Values, is_true};
 use crate::threshold::{refusals, thresholds, watched};
@@ -81,8 +82,10 @@ struct Compiler {
     scenarios: Vec<Scenario>,
     summary_timeout: Duration,
 
-    /// The variables that are stored in the plan.
-    public_variables: BTreeMap<String, String>,
+    /// The names of the variables whose values results may show.
+    public_names: Vec<String>,
+    /// The variables that are sent in the plan.
+    plan_variables: BTreeMap<String, String>,
     /// The secret variables, and the key of the `SharedArray`s if they are encrypted.
     secrets: BTreeMap<String, String>,
     notices: Vec<Notice>,
@@ -118,7 +121,8 @@ impl Compiler {
             options,
             scenarios,
             summary_timeout,
-            public_variables: BTreeMap::new(),
+            public_names: Vec::new(),
+            plan_variables: BTreeMap::new(),
             secrets: BTreeMap::new(),
             notices,
             warnings,
@@ -172,18 +176,17 @@ impl Compiler {
 
     /// Decides for each variable whether it is sent as a secret, in the plan, or in the bundle.
     fn classify_variables(&mut self, tls_auth: &[Value]) -> Result<(), OptionsError> {
-        let not_secret = extension::not_secret(&self.settings, &self.options)?;
+        self.public_names = extension::not_secret(&self.settings, &self.options)?;
         for (name, value) in self.variables.for_vus(self.settings.is_local) {
-            let is_private = is_secret(&name, &value)
-                || self.settings.secret_variables.contains(&name)
+            let is_secret = self.settings.secret_variables.contains(&name)
                 || tls::is_credential(tls_auth, &value);
-            if is_private && !not_secret.contains(&name) {
+            if is_secret && !self.public_names.contains(&name) {
                 self.secrets.insert(name, value);
-            } else if self.variables.named.contains_key(&name) {
-                self.public_variables.insert(name, value);
-            } else {
+            } else if !self.variables.named.contains_key(&name) {
                 // Results store the plan, and should not include unrelated variables.
                 self.bundle.environment.inherited.insert(name, value);
+            } else if self.variables.usage.may_read(&name) {
+                self.plan_variables.insert(name, value);
             }
         }
         Ok(())
@@ -249,9 +252,10 @@ impl Compiler {
             ));
         }
 
-        // An array may have parts of a secret, or values that were computed from one.
+        // An array may have parts of a variable, or values that were computed from one.
+        let has_variables = !self.secrets.is_empty() || !self.plan_variables.is_empty();
         let needs_encryption =
-            !is_local && !self.secrets.is_empty() && !self.inspected.arrays.all().is_empty();
+            !is_local && has_variables && !self.inspected.arrays.all().is_empty();
         let key = if needs_encryption {
             Some(SharedArray::new_key().map_err(AttachError::Array)?)
         } else {
@@ -307,6 +311,7 @@ impl Compiler {
             output_variables: self.settings.output_variables.clone(),
             detected: BTreeMap::new(),
             sets_max_vus: false,
+            variables: self.variables.usage.clone(),
         })
     }
 
@@ -345,7 +350,7 @@ impl Compiler {
         Ok(())
     }
 
-    /// Completes `secrets`. The plan gets the public variables, but only the names of the secrets.
+    /// Completes `secrets`. The plan gets the variables, but only the names of the secrets.
     fn add_variables_and_secrets(
         &self,
         plan: &mut Plan,
@@ -353,17 +358,35 @@ impl Compiler {
     ) -> Result<(), OptionsError> {
         secrets.0.extend(read_sources(&self.settings.list("secretSource"))?);
         secrets.0.extend(self.secrets.clone());
-        plan.env.extend(self.public_variables.clone());
+        plan.env.extend(self.plan_variables.clone());
 
         let new_names: Vec<String> =
             secrets.0.keys().filter(|name| !plan.secrets.contains(name)).cloned().collect();
         plan.secrets.extend(new_names);
-
-        let recorder = ArgumentRecorder::new(plan, secrets);
-        let variables =
-            self.variables.named.iter().map(|(name, value)| recorder.variable(name, value));
-        plan.invocation.get_or_insert_default().variables.extend(variables);
+        self.record_variables(plan, secrets);
         Ok(())
+    }
+
+    /// Records the variables that the script may read, and has their private values hidden.
+    fn record_variables(&self, plan: &mut Plan, secrets: &mut Secrets) {
+        plan.invocation.get_or_insert_default().public =
+            Some(self.public_names.iter().cloned().collect());
+        let mut recorder = ArgumentRecorder::new(plan, secrets);
+
+        let read =
+            self.variables.named.iter().filter(|(name, _)| self.variables.usage.may_read(name));
+        let recorded: Vec<_> = read.map(|(name, value)| recorder.variable(name, value)).collect();
+
+        // The paths of this machine are no secrets, and neither is what the user has put into a tag.
+        let tags = self.options.get("tags").map(Value::to_string).unwrap_or_default();
+        for (name, value) in &self.bundle.environment.inherited {
+            if !Path::new(value).exists() && !tags.contains(value) {
+                recorder.unnamed_variable(name, value);
+            }
+        }
+
+        plan.invocation.get_or_insert_default().variables.extend(recorded);
+        recorder.hide_values(plan, secrets);
     }
 
     fn into_script(mut self) -> Script {

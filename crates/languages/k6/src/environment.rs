@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hyperscale_plan::{OtherVariables, VariableUse};
 use hyperscale_script::Bundle;
 
 /// How a script uses `__ENV`, as far as its code shows.
@@ -39,6 +40,7 @@ pub(crate) struct Variables {
     pub(crate) named: BTreeMap<String, String>,
     /// The rest of the environment, if the script may compute names.
     pub(crate) others: BTreeMap<String, String>,
+    pub(crate) usage: VariableUse,
 }
 
 impl Variables {
@@ -57,7 +59,9 @@ impl Variables {
         named.extend(used);
         named.extend(from_flags.clone());
         others.retain(|name, _| usage.reads_any && !named.contains_key(name));
-        Self { named, others }
+
+        let unnamed = if usage.reads_any { OtherVariables::Any } else { OtherVariables::OfRuntime };
+        Self { named, others, usage: VariableUse { names: usage.names.clone(), others: unnamed } }
     }
 
     /// Returns the variables of code that runs on this machine.

@@ -69,7 +69,6 @@ pub use loaded::Loaded;
 pub use remote_control::{Executor, RemoteControl};
 pub use script::{HttpDebug, Script};
 pub use script_step::compile_step_script;
-pub use secrets::is_secret;
 pub use settings::{Notice, Settings, SettingsError};
 pub use standalone_http::{FetchError, fetch, send};
 pub use summary::{

@@ -1,35 +1,4 @@
-//! The secrets of a script: those of `--secret-source`, and variables that look like one.
-
-/// Substrings of variable names that indicate a secret.
-const SECRET_WORDS: &[&str] =
-    &["password", "passwd", "secret", "token", "apikey", "api_key", "credential", "private"];
-
-/// Whether a variable is encrypted and masked. Masking `200` of `MAX_TOKENS=200` would change the
-/// names of checks, so switches, small numbers and very short words only count if they are
-/// passwords.
-#[must_use]
-pub fn is_secret(name: &str, value: &str) -> bool {
-    let name = name.to_ascii_lowercase();
-    let is_setting = value.len() < 4
-        || (value.len() < 8 && value.parse::<f64>().is_ok())
-        || ["true", "false"].contains(&value.to_ascii_lowercase().as_str());
-    let is_password = name.ends_with("password") || name.ends_with("passwd");
-    is_password
-        || (name.contains("proxy") && value.contains('@'))
-        || (!is_setting && has_backend_credentials(&name))
-        || (!is_setting && SECRET_WORDS.iter().any(|word| name.contains(word)))
-}
-
-/// Whether a lowercase name is that of an output's variable for headers, which usually have the
-/// credentials of a metrics backend.
-fn has_backend_credentials(name: &str) -> bool {
-    match name.strip_prefix("k6_prometheus_rw_headers_") {
-        Some(header) => header.ends_with("authorization") || header.ends_with("key"),
-        None => {
-            name.ends_with("_headers") && (name.starts_with("otel_") || name.starts_with("k6_"))
-        }
-    }
-}
+//! The secrets of `--secret-source`.
 
 /// Why a `--secret-source` cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -120,17 +89,6 @@ mod tests {
             let message = read_sources(&[argument]).unwrap_err().to_string();
 
             assert!(!message.contains("s3cret"), "{message}");
-        }
-    }
-
-    #[test]
-    fn settings_are_not_taken_for_secrets_because_of_their_names() {
-        for (name, value) in [("MAX_TOKENS", "4096"), ("SECRET_COUNT", "2"), ("USE_TOKEN", "true")]
-        {
-            assert!(!is_secret(name, value), "{name}");
-        }
-        for (name, value) in [("DB_PASSWORD", "123"), ("TOKEN", "abcd"), ("SECRET", "12345678")] {
-            assert!(is_secret(name, value), "{name}");
         }
     }
 }

@@ -44,9 +44,9 @@ pub struct Settings {
     pub is_local: bool,
     /// Set if the script is only inspected or archived, so that no worker needs its files.
     pub never_runs: bool,
-    /// Variables that are not secret, whatever their names suggest.
+    /// Variables whose values results and logs may show.
     pub not_secret: Vec<String>,
-    /// Variables that are secret, whatever their names suggest, unless they are in `not_secret`.
+    /// Variables that are masked like declared secrets, unless they are in `not_secret`.
     pub secret_variables: Vec<String>,
     /// The canonical folder that stands for `/`, if the script was written for a container.
     pub root: Option<PathBuf>,

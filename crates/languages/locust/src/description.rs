@@ -1,6 +1,6 @@
 //! What the client and the first process tell each other about the test.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_plan::ShortRamp;
 use serde::{Deserialize, Serialize};
@@ -103,8 +103,14 @@ pub struct Description {
     pub launch: Launch,
     /// The value of the secret [`crate::PRIVATE_SETTINGS`].
     pub(crate) private: String,
-    /// The variables and custom options that the file reads. Some may need masking.
-    pub(crate) values: BTreeMap<String, String>,
+    /// The variables that the file names, and those that the user has given to it.
+    pub(crate) variables: BTreeMap<String, String>,
+    /// The strings of its code that may be the names of variables.
+    pub(crate) variable_names: BTreeSet<String>,
+    /// Whether it computes the names of variables, or imports packages that may read any.
+    pub(crate) reads_any_variable: bool,
+    /// The file's own options that do not have their defaults.
+    pub(crate) custom_options: BTreeMap<String, String>,
     /// The sizes of the files that workers on other machines get, by path.
     pub(crate) files: BTreeMap<String, usize>,
     /// Warnings to show before the test starts.

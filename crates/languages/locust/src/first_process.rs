@@ -5,12 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::path::Path;
 use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use hyperscale_model::BlobHash;
+use hyperscale_plan::{ArgumentRecorder, Plan, Secrets};
 use hyperscale_system::TerminalModes;
 use hyperscale_system::local_socket::LocalStream;
 use serde::Deserialize;
@@ -110,6 +112,8 @@ pub struct FirstProcess {
     control: Mutex<BufReader<LocalStream>>,
     /// The thread that forwards what the process prints.
     logger: Option<JoinHandle<()>>,
+    /// The values that the logger hides.
+    pub(crate) secrets: Arc<Mutex<Secrets>>,
     /// Python cannot restore these if it is killed while it reads keys or a password.
     terminal_modes: Option<TerminalModes>,
 }
@@ -128,7 +132,9 @@ impl FirstProcess {
     /// If Python or Locust is missing, or the file or an option is invalid.
     pub fn open(invocation: &Invocation) -> Result<(Arc<Self>, Options), LoadError> {
         let Invocation { arguments, own_flags, mut variables, log } = invocation.clone();
-        let (output, logger) = log.map(start_logger).transpose()?.unzip();
+        let secrets = Arc::new(Mutex::new(possible_secrets(&variables)));
+        let logger = log.map(|log| start_logger(log, Arc::clone(&secrets)));
+        let (output, logger) = logger.transpose()?.unzip();
         let settings = json!({
             "is_first": true,
             "client": std::process::id(),
@@ -155,6 +161,7 @@ impl FirstProcess {
             mode: Mode::Headless,
             control: Mutex::new(BufReader::new(control)),
             logger,
+            secrets,
             terminal_modes,
         };
 
@@ -215,10 +222,32 @@ impl Drop for FirstProcess {
     }
 }
 
-/// Starts a thread that passes each line of the returned pipe to `log`.
-fn start_logger(log: fn(&str)) -> io::Result<(io::PipeWriter, JoinHandle<()>)> {
+/// Returns the values to hide while the file is imported, when it is not yet known which it reads.
+fn possible_secrets(given: &BTreeMap<String, String>) -> Secrets {
+    let inherited = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+
+    let mut recorder = ArgumentRecorder::new(&Plan::lost("", 0), &Secrets::default());
+    for (name, value) in inherited.chain(given.clone()) {
+        if !Path::new(&value).exists() {
+            recorder.unnamed_variable(&name, &value);
+        }
+    }
+    recorder.into_secrets()
+}
+
+/// Starts a thread that passes each line of the returned pipe to `log`, without `secrets`.
+fn start_logger(
+    log: fn(&str),
+    secrets: Arc<Mutex<Secrets>>,
+) -> io::Result<(io::PipeWriter, JoinHandle<()>)> {
     let (reader, writer) = io::pipe()?;
     let lines = BufReader::new(reader).split(b'\n').map_while(Result::ok);
-    let show = move || lines.for_each(|line| log(&String::from_utf8_lossy(&line)));
+    let show = move || {
+        for line in lines {
+            let secrets = secrets.lock().unwrap_or_else(PoisonError::into_inner);
+            log(&secrets.mask(&String::from_utf8_lossy(&line)));
+        }
+    };
     Ok((writer, std::thread::Builder::new().spawn(show)?))
 }

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read as _};
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 
-use hyperscale_plan::Plan;
+use hyperscale_plan::{Plan, Secrets};
 use hyperscale_system::local_socket::{Descriptor, LocalStream, send_descriptors};
 
 use crate::description::Description;
@@ -69,8 +69,9 @@ impl Locustfile {
         Ok((file, test))
     }
 
-    /// Notes the plan that was compiled from this run's description.
-    pub fn set_plan(&mut self, plan: &Plan) {
+    /// Notes the plan that was compiled from this run's description, and the values to hide.
+    pub fn set_plan(&mut self, plan: &Plan, secrets: &Secrets) {
+        self.first.secrets.lock().unwrap_or_else(PoisonError::into_inner).clone_from(secrets);
         self.direction.needs_heartbeat = plan.policies().needs_director;
         for workflow in &plan.workflows {
             if let Some(task) = workflow.locust() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use hyperscale_model::BlobHash;
 use hyperscale_plan::{
     Action, ArgumentRecorder, Capabilities, CoreSpread, Director, InvalidPlan, Load, LocustStep,
-    Plan, Policies, Step, TimeBase,
+    OtherVariables, Plan, Policies, Step, TimeBase, VariableUse,
 };
 use hyperscale_protocol::Registry;
 use hyperscale_yaml::{CompileOptions, Compiled, Diagnostics, no_scripts};
@@ -33,8 +33,8 @@ pub struct PlanOptions<'a> {
     pub thresholds: &'a [String],
     /// The paths and values of `--set`.
     pub sets: &'a [(String, String)],
-    /// Whether a variable or an option with this name and value must be masked.
-    pub is_secret: fn(&str, &str) -> bool,
+    /// The variables and options whose values results may show.
+    pub public: &'a [String],
 }
 
 /// Why a locustfile with its flags does not make a plan.
@@ -82,34 +82,39 @@ pub fn compile(mut test: Description, options: PlanOptions<'_>) -> Result<Compil
     replace_placeholders(&mut compiled.plan, &file.classes, launch, archive)?;
     apply_locust_rules(&mut compiled.plan, &test);
     allow_commands(&mut compiled.plan, &test).map_err(PlanError::Plan)?;
+
+    compiled.plan.secrets.push(PRIVATE_SETTINGS.to_owned());
+    compiled.secrets.0.insert(PRIVATE_SETTINGS.to_owned(), std::mem::take(&mut test.private));
+    record_variables(&mut compiled, &test, options.public);
     compiled.files = test.files;
 
-    let masked =
-        test.values.clone().into_iter().filter(|(name, value)| (options.is_secret)(name, value));
-    for (name, value) in masked.chain([(PRIVATE_SETTINGS.to_owned(), test.private)]) {
-        compiled.plan.secrets.push(name.clone());
-        compiled.secrets.0.insert(name, value);
-    }
-
-    record_variables(&mut compiled, &test.values);
     compiled.plan.validate().map_err(PlanError::Plan)?;
     Ok(compiled)
 }
 
-/// Records the variables that the file reads, and those that set Locust's own options. `values` also
-/// has the file's custom options, which are part of the command line.
-fn record_variables(compiled: &mut Compiled, values: &BTreeMap<String, String>) {
-    let recorder = ArgumentRecorder::new(&compiled.plan, &compiled.secrets);
-    let variables = &mut compiled.plan.invocation.get_or_insert_default().variables;
+/// Records the variables that the file may read, and those that set Locust's own options. Their
+/// private values are hidden, and so are those of the file's own options.
+fn record_variables(compiled: &mut Compiled, test: &Description, public: &[String]) {
+    let Compiled { plan, secrets, variables: usage, .. } = compiled;
+    let others =
+        if test.reads_any_variable { OtherVariables::Any } else { OtherVariables::OfRuntime };
+    *usage = VariableUse { names: test.variable_names.clone(), others };
 
-    for (name, value) in std::env::vars_os() {
-        if let (Some(name), Some(value)) = (name.to_str(), value.to_str())
-            && (values.contains_key(name) || name.starts_with("LOCUST_"))
-        {
-            variables.push(recorder.variable(name, value));
-        }
+    let of_locust = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .filter(|(name, _)| name.starts_with("LOCUST_"));
+    let mut variables: BTreeMap<String, String> = of_locust.chain(test.variables.clone()).collect();
+    variables.retain(|name, _| usage.may_read(name));
+
+    plan.invocation.get_or_insert_default().public = Some(public.iter().cloned().collect());
+    let mut recorder = ArgumentRecorder::new(plan, secrets);
+    // The command line has these options already, so only their values matter here.
+    for (name, value) in &test.custom_options {
+        recorder.variable(name, value);
     }
-    variables.sort_by(|first, second| first.name.cmp(&second.name));
+    let recorded = variables.iter().map(|(name, value)| recorder.variable(name, value));
+    plan.invocation.get_or_insert_default().variables.extend(recorded);
+    recorder.hide_values(plan, secrets);
 }
 
 struct GeneratedFile {

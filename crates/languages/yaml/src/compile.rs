@@ -71,6 +71,7 @@ mod settings;
 mod step_context;
 mod steps;
 mod storage;
+mod stored_source;
 mod template_file;
 mod think_time;
 mod threshold;
@@ -94,7 +95,7 @@ use hyperscale_expr::{Budget, WorkflowNames};
 use hyperscale_model::BlobHash;
 use hyperscale_plan::{
     Capabilities, CheckIndex, CheckName, DataSource, LocalIndex, Metric, Secrets, StepIndex,
-    StepName, Tags,
+    StepName, Tags, VariableUse,
 };
 pub use interface::{
     CallerError, CompileOptions, Compiled, ReadFile, ReadScript, ScriptCode, no_scripts,
@@ -144,9 +145,9 @@ fn compile_with(
     };
     let read_variables = RefCell::new(BTreeMap::new());
     let read_variable = |name: &str| {
-        let value = (options.environment)(name)?;
+        let value = (options.environment)(name);
         read_variables.borrow_mut().insert(name.to_owned(), value.clone());
-        Some(value)
+        value
     };
 
     let mut collector = Collector::default();
@@ -198,8 +199,9 @@ fn compile_with(
     let environment_name = environment.as_ref().map(|environment| environment.name.clone());
     let mut plan = compiler.build_plan(&root, &lifecycle, text, environment);
     let variables = read_variables.take();
-    let record = invocation::record(&plan, &compiler.secrets, &sets, &variables, environment_name);
-    plan.invocation = Some(record.into());
+    let public = compiler.public_variables.iter().chain(edits.public).cloned().collect();
+    let given = invocation::Given { sets: &sets, variables: &variables, public };
+    invocation::record(&mut plan, &mut compiler.secrets, given, environment_name);
 
     // Drop the follow-up errors on lines that use a missing environment variable.
     let uses_unset_env = |line: &str| compiler.unset_env.iter().any(|name| line.contains(name));
@@ -219,6 +221,7 @@ fn compile_with(
         // When a flag changes the arrival rate, the CLI keeps `max_vus` only if the user has set
         // it.
         sets_max_vus: compiler.sets_max_vus,
+        variables: VariableUse { names: variables.into_keys().collect(), ..VariableUse::default() },
     })
 }
 
@@ -275,6 +278,8 @@ struct Compiler<'n> {
     var_origins: BTreeMap<String, u16>,
     /// Declared environment variables without a value, as `env.NAME`.
     unset_env: Vec<String>,
+    /// The environment variables that the test has marked as public.
+    public_variables: Vec<String>,
     /// The base of relative URLs, without a trailing slash.
     target: Option<String>,
     defaults: RequestDefaults<'n>,
@@ -317,8 +322,8 @@ struct Compiler<'n> {
     blob_bytes: usize,
     /// The features that a worker must support to run the plan.
     needs: Capabilities,
-    /// The credentials of steps, each with its replacement in the source text that results keep.
-    masked_values: BTreeMap<Span, String>,
+    /// The credentials that are written into the test, which the source text of results must lack.
+    literal_credentials: Vec<Span>,
 
     // These values are returned beside the plan. `Compiled` describes them.
     secrets: Secrets,
@@ -353,6 +358,7 @@ impl<'n> Compiler<'n> {
             },
             var_origins: BTreeMap::new(),
             unset_env: Vec::new(),
+            public_variables: Vec::new(),
             target: None,
             defaults: RequestDefaults::default(),
             file_tags: Tags::default(),
@@ -380,7 +386,7 @@ impl<'n> Compiler<'n> {
             step_count: 0,
             blob_bytes: 0,
             needs: Capabilities::default(),
-            masked_values: BTreeMap::new(),
+            literal_credentials: Vec::new(),
 
             secrets: Secrets::default(),
             blobs: BTreeMap::new(),

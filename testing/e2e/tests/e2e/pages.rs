@@ -146,7 +146,7 @@ workflows:
 #[needs("chromium", "node", "npm:playwright-core")]
 #[test]
 fn run_again_asks_for_the_secrets_and_sends_the_same_requests() {
-    use crate::repeating::{Case, Language, secrets_as_json};
+    use crate::repeating::{Case, Language};
 
     let world = World::new();
     let (control, _workers) = world.system(1);
@@ -163,7 +163,7 @@ fn run_again_asks_for_the_secrets_and_sends_the_same_requests() {
         command.arg(script("again.cjs")).arg(chromium()).args([
             page,
             case.target_url(),
-            secrets_as_json().to_string(),
+            case.secrets_as_json().to_string(),
         ]);
         play(&mut command);
 

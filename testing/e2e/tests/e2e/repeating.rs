@@ -63,14 +63,17 @@ class Shopper(HttpUser):
 ";
 
 /// The value of each secret, by the variable or the blank that asks for it.
-const SECRETS: [(&str, &str); 7] = [
+const SECRETS: [(&str, &str); 10] = [
+    ("SHELF", "it's_high"),
+    ("COLOR_VALUE", "blue"),
+    ("__MASKED_COLOR_VALUE__", "blue"),
     ("API_KEY", "planted-key"),
     ("API_KEY_VALUE", "planted-key"),
     ("AUTH_VALUE", "ann:planted-auth"),
     ("X_AUTH_TOKEN_VALUE", "planted-token"),
     ("__MASKED_X_AUTH_TOKEN_VALUE__", "planted-token"),
     ("__MASKED_PASSWORD_1__", "planted-one"),
-    ("__MASKED_BEARER_2__", "planted-two"),
+    ("__MASKED_BEARER_1__", "planted-two"),
 ];
 
 #[derive(Debug, Clone, Copy)]
@@ -190,13 +193,15 @@ impl Case {
         self.target.requests().len()
     }
 
+    /// The values that the web UI may ask for. It also offers the variables that the run did not set.
+    pub(crate) fn secrets_as_json(&self) -> Value {
+        let has_shelf = self.variables.iter().any(|(name, _)| *name == "SHELF");
+        SECRETS.into_iter().filter(|(name, _)| has_shelf || *name != "SHELF").collect()
+    }
+
     pub(crate) fn target_url(&self) -> String {
         self.target.url()
     }
-}
-
-pub(crate) fn secrets_as_json() -> Value {
-    SECRETS.into_iter().collect()
 }
 
 /// Searches the reports, and the databases of this machine and of a gate.
@@ -218,7 +223,8 @@ fn repeat_from_the_record(world: &World, language: Language, seed: u64) {
         assert!(refused.stderr.contains("not set"), "{repeat}: {refused}");
         assert_eq!(case.request_count(), first_count);
     }
-    Process::start(world.shell(&script).envs(SECRETS)).end(WITHIN).expect(0);
+    let asked = SECRETS.into_iter().filter(|(name, _)| repeat.contains(&format!("${{{name}:?}}")));
+    Process::start(world.shell(&script).envs(asked)).end(WITHIN).expect(0);
 
     case.expect_repetition(first_count);
     assert_eq!(summary["test"]["targets"], json!([case.target_url()]));
@@ -261,12 +267,16 @@ fn a_stored_test_does_not_start_until_each_secret_is_entered() {
 
     let mut draft = control.get(&format!("/jobs/{}/test", summary["job"].as_str().unwrap()));
     draft.as_object_mut().unwrap().remove("missing");
+    let private = draft.as_object_mut().unwrap().remove("private_variables").unwrap();
+    let is_asked = |name: &str| name.starts_with("__") || private.to_string().contains(name);
     draft["key"] = json!("again");
     draft["variables"]["API_KEY"] = json!("planted-key");
     let (status, refusal) = start(&draft);
     assert!(status == 422 && refusal.contains("__MASKED_PASSWORD_1__"), "{refusal}");
 
-    SECRETS.into_iter().for_each(|(name, value)| draft["variables"][name] = json!(value));
+    for (name, value) in SECRETS.into_iter().filter(|(name, _)| is_asked(name)) {
+        draft["variables"][name] = json!(value);
+    }
     let (_, accepted) = start(&draft);
     control.until_ended(
         serde_json::from_str::<Value>(&accepted).unwrap()["job"].as_str().expect(&accepted),

@@ -29,8 +29,7 @@ pub(crate) async fn show(
 }
 
 fn stored_test(JobResult { plan, summary, .. }: &JobResult) -> Option<StoredTest> {
-    let text = blanks::replace_masks(plan.source.as_ref()?);
-    let mut test = StoredTest { text, ..StoredTest::default() };
+    let mut test = StoredTest { text: plan.source.clone()?, ..StoredTest::default() };
     let Some(invocation) = &plan.invocation else {
         test.missing.push(NOT_RECORDED.to_owned());
         return Some(test);
@@ -53,16 +52,19 @@ fn stored_test(JobResult { plan, summary, .. }: &JobResult) -> Option<StoredTest
         test.sets.push(format!("run.seed={}", plan.run.seed_of(summary.job)));
     }
 
+    // Without its file, a test would get a default name, and be compared with unrelated runs.
+    let names_itself = test.text.lines().any(|line| line.starts_with("name:"));
+    if !names_itself && !test.sets.iter().any(|set| set.starts_with("name=")) {
+        let name = plan.name.trim_end_matches(" (smoke run)");
+        test.sets.push(format!("name={}", serde_json::json!(name)));
+    }
+
     for Argument { name, value, secret } in &invocation.variables {
         match secret {
             None => test.variables.extend(value.clone().map(|value| (name.clone(), value))),
-            // A variable with a default would not be asked for.
-            Some(_) if !blanks::is_blank(name) => {
-                test.missing.push(format!(
-                    "The value of `{name}` was not stored. Enter it under Variables."
-                ));
-            }
-            Some(_) => {}
+            // The compiler itself asks for a blank, but would use the default of a variable.
+            Some(_) if blanks::is_blank(name) => {}
+            Some(_) => test.private_variables.push(name.clone()),
         }
     }
 

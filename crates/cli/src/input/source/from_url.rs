@@ -188,7 +188,10 @@ fn add_basic_auth(test: &mut Value) -> Result<(), Failure> {
 fn hide_generated_file(compiled: &mut Compiled, name: &str) {
     compiled.plan.source = None;
     // The URL or `--auth` has the credentials, and the user knows no variable for them.
-    compiled.plan.invocation = None;
+    if let Some(invocation) = &mut compiled.plan.invocation {
+        **invocation =
+            hyperscale_plan::Invocation { public: invocation.public.take(), ..Default::default() };
+    }
     compiled.files.remove(name);
 
     // There is no file that could declare secrets.

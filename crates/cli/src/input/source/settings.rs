@@ -186,7 +186,6 @@ fn refuse_script_flags(kind: TestKind, script: &ScriptArgs) -> Result<(), Failur
             "write the value into the URL or a header",
         ),
         ("--like-k6", behavior.like_k6, "a test file has only one behavior"),
-        ("--not-secret", !behavior.not_secret.is_empty(), "a test file declares its `secrets`"),
         ("--no-setup", *no_setup, "for a test file, use --set 'setup=[]'"),
         ("--no-teardown", *no_teardown, "for a test file, use --set 'teardown=[]'"),
         ("--summary-mode", summary_mode.is_some(), SUMMARY),

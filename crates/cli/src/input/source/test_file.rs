@@ -143,6 +143,7 @@ impl TestFile {
                 replaces_thresholds: args.smoke,
                 workflows: &args.adjust.workflows,
                 may_lack_secrets: args.purpose == Purpose::Check,
+                public: &args.script.behavior.not_secret,
             },
         };
 

@@ -21,6 +21,7 @@ use crate::flags::gate::GateArgs;
 use crate::flags::given::GivenFlags;
 use crate::flags::platform::PlatformArgs;
 use crate::flags::values;
+use crate::input::source::variables::{name_in, refuse_misspelled};
 use crate::system::process;
 use crate::{gate, k6};
 
@@ -68,6 +69,9 @@ pub(super) async fn run(
     let view = view_options(&settings);
 
     let (mut compiled, script) = k6::compile(load(matches, settings)?, Dialect::K6, &own.sets)?;
+    // As in k6, a variable may go unread, because one command often runs many scripts.
+    let given: Vec<&str> = script.settings.list("env").into_iter().map(name_in).collect();
+    refuse_misspelled(&compiled, &given)?;
     if !script.settings.is_local {
         check_remote_control(&script)?;
     }

@@ -106,7 +106,14 @@ async fn run_once(
     cores: Option<u32>,
 ) -> EndedRun {
     let mut outcome = RunOutcome::default();
-    let exit = match locust::compile(file, description, Pace::Users, &args.thresholds, &args.sets) {
+    let exit = match locust::compile(
+        file,
+        description,
+        Pace::Users,
+        &args.thresholds,
+        &args.sets,
+        &args.not_secret,
+    ) {
         Ok(test) => run(args, test, cores, &mut outcome).await,
         Err(failure) => Err(failure),
     };

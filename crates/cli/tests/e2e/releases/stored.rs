@@ -9,7 +9,7 @@ use hyperscale_results::JobResult;
 use hyperscale_testkit::{Receiver, World, assert_kept, read_json};
 use serde_json::{Value, json};
 
-use super::golden::{FIRST, RELEASES, THIRD, assert_summary_kept, file, unpack};
+use super::golden::{FIRST, RELEASES, SEVENTH, THIRD, assert_summary_kept, file, unpack};
 
 #[test]
 fn the_local_history_of_each_release_opens_whole() {
@@ -39,6 +39,36 @@ fn the_local_history_of_each_release_opens_whole() {
             }
         }
         world.run(["compare", jobs[0], jobs[1]]).expect(0);
+    }
+}
+
+/// The archive has the history and the summaries of two runs, of a test file and of a script. Each
+/// got values that begin with `made-up` from a `.env` file and from flags, and a server echoed them.
+#[test]
+fn stored_results_stop_showing_the_values_of_their_variables() {
+    let world = World::new();
+    let archive = fs::File::open(file(SEVENTH, "variables.tar.gz")).unwrap();
+    tar::Archive::new(flate2::read::GzDecoder::new(archive)).unpack(world.path("")).unwrap();
+
+    for name in ["shop.json", "script.json"] {
+        let old = read_json(&world.path(name));
+        let outs = "--out json=new.json --out html=new.html --out markdown=new.md";
+        let job = old["job"].as_str().unwrap();
+        let shown = world.run(["results", job].into_iter().chain(outs.split(' ')));
+        let compared = world.run(["compare", name, job]);
+
+        let new = read_json(&world.path("new.json"));
+        let all =
+            format!("{shown}{compared}{new}{}{}", world.read("new.html"), world.read("new.md"));
+        assert!(
+            old.to_string().contains("made-up") && !all.contains("made-up"),
+            "{shown}{compared}"
+        );
+        assert_eq!(new["test"]["variables"]["STRIPE_KEY"], "***");
+        for field in ["name", "verdict", "totals", "latency_us"] {
+            assert_kept(&old[field], &new[field], field);
+        }
+        assert_eq!(new["errors"].as_array().unwrap().len(), 1);
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use hyperscale_api::RequestErrorKind;
 use hyperscale_metrics::{Histogram, SparseHistogram, Stats};
 use hyperscale_model::{EndStatus, JobId, PartIndex, RELEASE, Time, Verdict, WorkflowIndex};
-use hyperscale_plan::{Capabilities, IdleCause, Load, Plan, Secrets, Split};
+use hyperscale_plan::{Capabilities, IdleCause, Load, Plan, Split};
 use hyperscale_results::timeline::{Clock, JobProgress, StageInput, StageView};
 use hyperscale_results::{
     AccountView, Charts, DatacenterFigures, DatacenterSkew, GapView, GeneratorSaturation, IdleView,
@@ -102,7 +102,7 @@ impl OwnedJob {
         Self {
             plan: Arc::clone(&self.plan),
             plan_error: None,
-            secrets: Secrets::default(),
+            secrets: self.secrets.clone(),
             statistics: self.statistics.clone(),
             rates: Default::default(),
             changes: Vec::new(),
@@ -364,7 +364,7 @@ impl OwnedJob {
 
     /// The plan that a result stores. Reports must not describe a ramp that a director has replaced.
     fn plan_of_result(&self, state: &Job) -> Plan {
-        let mut plan = self.plan.without_credentials();
+        let mut plan = self.plan.without_credentials(&self.secrets);
 
         // Without a command, the run is the same test as one that could not have received any.
         if state.direction.is_unused() && !plan.policies().needs_director {

@@ -3,7 +3,7 @@
 //! Unlike the syntax of the parent module, this one reads the environment, and has defaults such as
 //! `${PORT:-80}`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{DotenvError, split_line, split_name, split_quoted};
 
@@ -17,23 +17,25 @@ const VALUE_BYTES_MAX: usize = 1 << 20;
 pub struct ComposeVariables {
     /// If a name occurs twice, the later value wins.
     pub values: BTreeMap<String, String>,
+    /// The variables of the files that other lines refer to.
+    pub referenced: BTreeSet<String>,
 }
 
 impl ComposeVariables {
-    /// Adds the variables of a file. References prefer the `environment` to earlier lines. Returns
-    /// the numbers of the lines that refer to an unset variable, which counts as empty.
+    /// Adds the variables of a file. References prefer earlier lines to the `environment`.
     ///
     /// # Errors
     ///
-    /// If a line is malformed, or requires a variable that is not set.
+    /// If a line is malformed, or refers to a variable that is not set.
     pub fn read(
         &mut self,
         text: &str,
         environment: &dyn Fn(&str) -> Option<String>,
-    ) -> Result<Vec<usize>, DotenvError> {
+    ) -> Result<(), DotenvError> {
         let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
-        let mut incomplete_lines = Vec::new();
 
+        let mut line = 1;
+        let mut counted = text.as_str();
         let mut rest = text.trim_start();
         while !rest.is_empty() {
             // A name without a value passes on the variable of the environment, which is there anyway.
@@ -43,17 +45,16 @@ impl ComposeVariables {
                 continue;
             }
 
-            let line = text[..text.len() - rest.len()].matches('\n').count() + 1;
+            line += counted[..counted.len() - rest.len()].matches('\n').count();
+            counted = rest;
             let (name, after_name) = split_name(rest).ok_or(DotenvError::NoAssignment { line })?;
-            let lookup = |name: &str| environment(name).or_else(|| self.values.get(name).cloned());
-            let mut expander = Expander { lookup: &lookup, line, lacks_variable: false };
+            let mut expander = Expander { variables: self, environment, line };
             let (value, after_value) = expander.split_value(after_name)?;
 
-            incomplete_lines.extend(expander.lacks_variable.then_some(line));
             self.values.insert(name.to_owned(), value);
             rest = after_value.trim_start();
         }
-        Ok(incomplete_lines)
+        Ok(())
     }
 }
 
@@ -64,9 +65,9 @@ fn is_bare_name(line: &str) -> bool {
 
 /// Replaces the references in the value of one assignment.
 struct Expander<'a> {
-    lookup: &'a dyn Fn(&str) -> Option<String>,
+    variables: &'a mut ComposeVariables,
+    environment: &'a dyn Fn(&str) -> Option<String>,
     line: usize,
-    lacks_variable: bool,
 }
 
 impl Expander<'_> {
@@ -103,7 +104,7 @@ impl Expander<'_> {
                 expanded.push('$');
                 text = after.strip_prefix('$').unwrap_or(after);
             } else {
-                expanded += &self.value_or_empty(name);
+                expanded += &self.required_value(name)?;
                 text = after_name;
             }
 
@@ -122,12 +123,12 @@ impl Expander<'_> {
             return Err(invalid);
         }
         if operation.is_empty() {
-            return Ok(self.value_or_empty(name));
+            return self.required_value(name);
         }
 
         // With a colon, an empty variable counts as unset.
         let after_colon = operation.strip_prefix(':');
-        let value = (self.lookup)(name).filter(|value| after_colon.is_none() || !value.is_empty());
+        let value = self.lookup(name).filter(|value| after_colon.is_none() || !value.is_empty());
         match (after_colon.unwrap_or(operation).split_at_checked(1), value) {
             (Some(("-" | "?", _)), Some(value)) => Ok(value),
             (Some(("-", text)), None) | (Some(("+", text)), Some(_)) => self.expand(text, depth),
@@ -139,10 +140,15 @@ impl Expander<'_> {
         }
     }
 
-    fn value_or_empty(&mut self, name: &str) -> String {
-        let value = (self.lookup)(name);
-        self.lacks_variable |= value.is_none();
-        value.unwrap_or_default()
+    fn lookup(&mut self, name: &str) -> Option<String> {
+        let Some(value) = self.variables.values.get(name) else { return (self.environment)(name) };
+        self.variables.referenced.insert(name.to_owned());
+        Some(value.clone())
+    }
+
+    /// Compose would insert nothing for an unset variable, and so cut off a password with a `$`.
+    fn required_value(&mut self, name: &str) -> Result<String, DotenvError> {
+        self.lookup(name).ok_or(DotenvError::Unset { line: self.line })
     }
 }
 
@@ -185,15 +191,15 @@ mod tests {
 
     use super::*;
 
-    fn read(text: &str) -> Result<(ComposeVariables, Vec<usize>), DotenvError> {
+    fn read(text: &str) -> Result<ComposeVariables, DotenvError> {
         let environment = |name: &str| match name {
             "host" => Some("shop.test".to_owned()),
             "EMPTY" => Some(String::new()),
             _ => None,
         };
         let mut variables = ComposeVariables::default();
-        let incomplete_lines = variables.read(text, &environment)?;
-        Ok((variables, incomplete_lines))
+        variables.read(text, &environment)?;
+        Ok(variables)
     }
 
     #[test]
@@ -210,25 +216,15 @@ mod tests {
             (r#"A="{\"a\":\t\"\\ \d \$host\"}""#, "{\"a\":\t\"\\ \\d $host\"}"),
             (r"A=C:\temp", r"C:\temp"),
             ("A='one\ntwo'", "one\ntwo"),
-            ("host=file\nB=80\nA=$host:${B}", "shop.test:80"),
+            ("host=file\nB=80\nA=$host:${B}", "file:80"),
             ("A=5$ $$host $1", "5$ $host $1"),
             ("A=${NONE:-a}${EMPTY:-b}${EMPTY-c}${NONE-${NONE:-${host}}}", "abshop.test"),
             ("A=${host:+a}${EMPTY:+b}${EMPTY+c}${NONE+d}${host:?e}${EMPTY?f}", "acshop.test"),
         ];
 
         for (text, expected) in cases {
-            let (variables, incomplete_lines) = read(text).unwrap();
-            assert_eq!(variables.values["A"], expected, "{text}");
-            assert!(incomplete_lines.is_empty(), "{text}");
+            assert_eq!(read(text).unwrap().values["A"], expected, "{text}");
         }
-    }
-
-    #[test]
-    fn a_dollar_sign_that_cuts_off_a_password_is_reported() {
-        let (variables, incomplete_lines) = read("\nPASSWORD=pa$word").unwrap();
-
-        assert_eq!(variables.values["PASSWORD"], "pa");
-        assert_eq!(incomplete_lines, [2]);
     }
 
     #[test]
@@ -236,6 +232,8 @@ mod tests {
         let doubling = format!("A=x\n{}", "A=$A$A\n".repeat(40));
         let cases = [
             ("A=1\ntwo words", DotenvError::NoAssignment { line: 2 }),
+            ("# note\n\nA='1\n2'\nPASSWORD=Xy7$kq2!z", DotenvError::Unset { line: 5 }),
+            ("A=\"${NONE}\"", DotenvError::Unset { line: 1 }),
             ("A='open", DotenvError::OpenQuote { line: 1 }),
             ("A=${open", DotenvError::InvalidReference { line: 1 }),
             ("A=${host/a/b}", DotenvError::InvalidReference { line: 1 }),

@@ -6,8 +6,9 @@
 use serde_json::Value;
 
 use super::Redactor;
-use super::labels::{Syntax, in_field, mask_labeled, mask_ranges};
-use crate::{BuildRole, Plan, StepName, Workflow};
+use super::labels::{Syntax, in_field, mask_labeled};
+use crate::mask::{MASK, replace_with_masks};
+use crate::{BuildRole, Plan, Secrets, StepName, Workflow};
 
 /// Receives the name of a field and a literal in it, and returns a replacement for the literal.
 type Visitor<'v> = &'v mut dyn FnMut(&str, &str) -> Option<String>;
@@ -24,36 +25,77 @@ impl Redactor {
 }
 
 impl Plan {
-    /// Masks credentials in the names of steps, which by default contain their URLs. A step keeps its
-    /// name if a threshold would otherwise select other steps than it was written for.
-    pub fn mask_step_names(&mut self) {
-        for index in 0..self.steps.len() {
-            let step = &self.steps[index];
-            let masked = mask_labeled(&step.name, Syntax::StepName);
-            if masked == step.name {
-                continue;
-            }
+    /// Masks credentials and private values in the labels, and in the names of steps and checks.
+    pub fn mask_names(&mut self, secrets: &Secrets) {
+        let secrets = &secrets.private();
+        let check_patterns = self.thresholds.iter_mut().flat_map(|limit| &mut limit.filter.check);
+        let texts = (self.description.iter_mut().chain(self.labels.values_mut()))
+            .chain(self.checks.iter_mut().map(|check| &mut check.name))
+            .chain(check_patterns);
+        for text in texts {
+            *text = secrets.mask(text);
+        }
 
-            let is_taken = self.steps.iter().any(|other| other.name == masked);
-            let name = if is_taken { format!("{masked} {}", index + 1) } else { masked };
-            let renamed = StepName { name, ..step.clone() };
-            let mut filters = self.thresholds.iter().map(|threshold| &threshold.filter);
-            if filters.all(|filter| filter.matches_step(step) == filter.matches_step(&renamed)) {
-                self.steps[index] = renamed;
-            }
+        for index in 0..self.steps.len() {
+            self.mask_step_name(index, secrets);
         }
     }
 
-    /// Returns the plan as a result keeps it, with its credentials masked. It can no longer run.
+    /// The default name of a step contains its URL. A step keeps its name and its tags if a threshold
+    /// would otherwise select other steps than it was written for.
+    fn mask_step_name(&mut self, index: usize, secrets: &Secrets) {
+        let step = &self.steps[index];
+        let (workflow, own_name) = step.name.split_at(step.workflow_name().len());
+        let name = mask_labeled(&[workflow, &secrets.mask(own_name)].concat(), Syntax::StepName);
+        let tags = step.tags.iter().map(|(name, value)| (name, secrets.mask(value))).collect();
+
+        let mut masked = StepName { name, tags, workflow: step.workflow };
+        if masked == *step {
+            return;
+        }
+        if masked.name != step.name && self.steps.iter().any(|other| other.name == masked.name) {
+            masked.name = format!("{} {}", masked.name, index + 1);
+        }
+
+        let mut filters = self.thresholds.iter().map(|threshold| &threshold.filter);
+        if filters.all(|filter| filter.matches_step(step) == filter.matches_step(&masked)) {
+            self.steps[index] = masked;
+        }
+    }
+
+    /// Returns the plan as a result keeps it, with its credentials and the private values among
+    /// `secrets` masked. It can no longer run.
     #[must_use]
-    pub fn without_credentials(&self) -> Self {
-        let mut redactor = Redactor::default();
+    pub fn without_credentials(&self, secrets: &Secrets) -> Self {
+        let private = secrets.private();
+        // A gate with another cluster key cannot decrypt the values that it would have to hide.
+        let is_unknown =
+            |name: &String| Secrets::is_internal(name) && !secrets.0.contains_key(name);
+        let mut plan = if self.secrets.iter().any(is_unknown) {
+            self.without_literals()
+        } else {
+            self.with_masked_literals(&private)
+        };
+        plan.secrets.retain(|name| !Secrets::is_internal(name));
+        plan.mask_private_variables();
+        if private.is_empty() {
+            return plan;
+        }
+
+        // A constant is inlined in all kinds of settings, and not only in literals.
+        let parts = ["/net", "/protocols", "/data", "/workflows", "/run/observe", "/run/build"];
+        let masked = private.mask_strings(&plan, &parts, &["name", "load", "constant"]);
+        masked.unwrap_or_else(|| plan.without_literals())
+    }
+
+    fn with_masked_literals(&self, private: &Secrets) -> Self {
+        let mut redactor = Redactor::new(private);
         redactor.learn_from_plan(self);
 
         let mut json = json_of(self);
         let mut has_credentials = false;
         visit_plan(&mut json, &mut |name, literal| {
-            let masked = redactor.mask(&mask_ranges(literal, &in_field(name, literal)));
+            let masked = redactor.mask(&replace_with_masks(literal, in_field(name, literal)));
             has_credentials |= masked != literal;
             (masked != literal).then_some(masked)
         });
@@ -64,6 +106,16 @@ impl Plan {
         // A handcrafted plan may have a typed field that looks like a literal. It then loses its steps.
         serde_json::from_slice(json.to_string().as_bytes())
             .unwrap_or_else(|_mistyped| self.without_literals())
+    }
+
+    /// Masks the variables that the record does not show, including those too short to search for.
+    fn mask_private_variables(&mut self) {
+        let Some(invocation) = &self.invocation else { return };
+        for name in invocation.private_variables() {
+            if let Some(value) = self.env.get_mut(name) {
+                MASK.clone_into(value);
+            }
+        }
     }
 
     fn without_literals(&self) -> Self {

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use super::names::is_masked;
-use crate::mask::MASK;
+use crate::mask::replace_with_masks;
 
 const NAME_BYTES_MAX: usize = 64;
 /// How far to look for the value of a form's part or of an `<input>`, or for the `@` of a URL.
@@ -32,7 +32,7 @@ pub enum Syntax {
 /// Replaces the credentials that have a label or a telling form.
 #[must_use]
 pub fn mask_labeled(text: &str, syntax: Syntax) -> String {
-    mask_ranges(text, &find(text, syntax))
+    replace_with_masks(text, find(text, syntax))
 }
 
 /// Masks a line of a test file character by character, so that its columns stay in place.
@@ -41,16 +41,6 @@ pub fn mask_source_line(line: &str) -> String {
     let ranges = find(line, Syntax::TestFile);
     let is_secret = |at: usize| ranges.iter().any(|range| range.contains(&at));
     line.char_indices().map(|(at, character)| if is_secret(at) { '*' } else { character }).collect()
-}
-
-pub(super) fn mask_ranges(text: &str, ranges: &[Range<usize>]) -> String {
-    let mut masked = String::with_capacity(text.len());
-    let mut copied = 0;
-    for range in ranges {
-        masked.extend([&text[copied..range.start], MASK]);
-        copied = range.end;
-    }
-    masked + &text[copied..]
 }
 
 /// Returns the positions of the credentials in a text, in order and without overlaps.
@@ -118,6 +108,11 @@ impl<'t> Word<'t> {
         if let Some(value) = self.unlabeled_credential() {
             // The value has no label, so it gets one that is always masked.
             return Some(("secret", value));
+        }
+
+        // Elsewhere, a bare `key` is mostly that of a record, as in a message for Kafka.
+        if self.name == "key" && self.before.ends_with(['?', '&']) {
+            return Some(("secret", form_value(self.after.strip_prefix('=')?)));
         }
 
         // A backslash or `&` can begin an escaped quote, as in `\"` and `&quot;`.

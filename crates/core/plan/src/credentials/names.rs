@@ -64,6 +64,25 @@ fn without_trailing_digits(name: &str) -> &str {
     name.trim_end_matches(|c: char| c.is_ascii_digit())
 }
 
+/// Whether a name ends with the word `key`, as `X-Master-Key` does, and is not that of a record.
+fn is_access_key(name: &str) -> bool {
+    const OF_RECORDS: [&str; 9] = [
+        "idempotency",
+        "sort",
+        "partition",
+        "primary",
+        "foreign",
+        "cache",
+        "routing",
+        "public",
+        "websocket",
+    ];
+    match &words(name)[..] {
+        [.., kind, last] => last == "key" && !OF_RECORDS.contains(&kind.as_str()),
+        _ => false,
+    }
+}
+
 /// Whether reports hide the value of a field with this name.
 pub(super) fn is_masked(name: &str) -> bool {
     // These tokens grant no access, and a user needs to see them to debug a test.
@@ -83,7 +102,8 @@ pub(super) fn is_masked(name: &str) -> bool {
 
     let joined = words(name).concat();
     let is_credential = is_secret(name)
-        || ["psk", "sig"].contains(&joined.as_str())
+        || ["psk", "sig", "session", "card", "cardnumber", "cvv", "cvc"].contains(&joined.as_str())
+        || is_access_key(name)
         || MORE_ENDS.iter().any(|end| joined.ends_with(end));
     is_credential && !HARMLESS.iter().any(|word| joined.contains(word))
 }

@@ -55,7 +55,7 @@ impl ChartPlan {
             labels: plan.labels.clone(),
             // If the test sets no seed, it is derived from the job's ID.
             seed: plan.run.seed_of(job),
-            file: plan.source.clone(),
+            file: plan.source.as_deref().map(hyperscale_plan::blanks::as_masks),
             repeat: crate::tested::repeating_command(job, plan),
             is_paired: plan.pairing().is_some(),
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use hyperscale_plan::Workflow;
+use hyperscale_plan::{Secrets, Workflow};
 
 use crate::compare::measured::ComparedRun;
 use crate::{EffectiveTest, JobResult};
@@ -53,8 +53,8 @@ fn differing_settings(first: &EffectiveTest, second: &EffectiveTest) -> Vec<Stri
 
 fn differing_plans(before: &JobResult, after: &JobResult) -> Vec<String> {
     // Results of earlier releases still have their credentials.
-    let old = before.plan.without_credentials();
-    let new = after.plan.without_credentials();
+    let old = before.plan.without_credentials(&Secrets::default());
+    let new = after.plan.without_credentials(&Secrets::default());
     let mut clauses = Vec::new();
 
     for (which, own, other) in [("first", &old, &new), ("second", &new, &old)] {

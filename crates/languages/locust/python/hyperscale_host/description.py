@@ -220,7 +220,10 @@ def of_test(environment: Environment, settings: dict[str, Any]) -> tuple[dict[st
             "settings": launch,
         },
         "private": json.dumps(private),
-        "values": values,
+        "variables": variables,
+        "variable_names": sorted(word for word in code.words if word.isidentifier()),
+        "reads_any_variable": code.may_read_any_variable(),
+        "custom_options": options.given_of_file(parsed),
         "files": {shown(path): size for path, size in uploads.sizes.items()} if uploads else {},
         "warnings": warnings,
     }

@@ -23,6 +23,8 @@ OF_FIRST = "csv_prefix stats_history_enabled html_file json json_file print_stat
 OF_FIRST += ["autostart", "autoquit"]
 # The built-in options that Locust's master sends to its workers.
 PASSED_AT_START = ("expect_workers", "tags", "exclude_tags")
+# The default of each option, including those that the file has added.
+DEFAULTS: dict[str, Any] = {}
 
 
 def replace_parser(parse: Callable[[Any, Callable[[list[str]], Namespace]], Namespace]) -> None:
@@ -32,6 +34,7 @@ def replace_parser(parse: Callable[[Any, Callable[[list[str]], Namespace]], Name
 
     def parse_args(parser: Any, *_: Any, **__: Any) -> Namespace:
         if not parsed:
+            DEFAULTS.update((action.dest, action.default) for action in parser._actions)
             parsed.append(parse(parser, lambda words: real(parser, words)))
         return parsed[0]
 
@@ -112,6 +115,12 @@ def check_user_classes(selected: list[str], available: list[str]) -> None:
 
 def of_file(options: Namespace) -> dict[str, Any]:
     return {name: value for name, value in vars(options).items() if name not in built_in()}
+
+
+def given_of_file(options: Namespace) -> dict[str, str]:
+    """The file's own options whose values come from outside the file."""
+    own = of_file(options).items()
+    return {name: str(it) for name, it in own if type(it) in (str, int) and str(it) != str(DEFAULTS.get(name))}
 
 
 def pack(options: Namespace, is_local: bool) -> dict[str, str]:

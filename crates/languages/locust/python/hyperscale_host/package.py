@@ -22,6 +22,8 @@ from .uploads import ARCHIVE_BYTES_MAX, Uploads
 
 QUOTED = re.compile(r"""(?=["']([^"'\n\0]{2,200})["'])""")
 OF_MACHINE = re.compile(r"PATH|HOME|USER|PWD|SHELL|TMPDIR|HOSTNAME|LANG|VIRTUAL_ENV|PYTHON.*|LD_.*|XDG_.*")
+COMPUTED_VARIABLE = re.compile(r"""\b(environ|getenv|expandvars)\b(?!(\[|\(|\.get\()\s*["']\w+["']\s*[\]),])""")
+IMPORT = re.compile(r"(?m)^\s*(?:from|import)\s+(\w+)")
 OF_MASTER = re.compile(r"\b(MasterRunner|WorkerRunner|send_message|register_message|worker_index|Distributor)\b")
 RUNNER_START = re.compile(r"(?i)runner\.start\b|\.(start_shape|spawn_users|stop_users)\b")
 CHANGE_OF_MIX = re.compile(r"\.(weight|fixed_count|user_classes)\s*=[^=]|\.user_classes\.(append|clear|pop|remove)")
@@ -41,6 +43,13 @@ class Code:
     def variables(self) -> dict[str, str]:
         """Those that it names, except for those that describe this machine."""
         return {name: it for name, it in os.environ.items() if name in self.words and not OF_MACHINE.fullmatch(name)}
+
+    def may_read_any_variable(self) -> bool:
+        """Whether it computes the name of a variable, or imports a package that may read any."""
+        own = {part for path in self.modules for part in path.with_suffix("").parts}
+        known = {"locust", "gevent", "requests", *getattr(sys, "stdlib_module_names", ()), *own}
+        texts = self.modules.values()
+        return any(COMPUTED_VARIABLE.search(text) or set(IMPORT.findall(text)) - known for text in texts)
 
     def starts_users(self) -> bool:
         return any(map(RUNNER_START.search, self.modules.values()))

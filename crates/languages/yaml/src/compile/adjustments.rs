@@ -29,6 +29,8 @@ pub struct Adjustments<'a> {
     pub workflows: &'a [String],
     /// Whether a secret without a value is only a warning, as in [`super::check`].
     pub may_lack_secrets: bool,
+    /// The variables, constants, and headers whose values results may show.
+    pub public: &'a [String],
 }
 
 /// Compiles a test file with adjustments.
@@ -58,10 +60,11 @@ fn compile_selection(
     options: &CompileOptions<'_>,
     adjustments: Adjustments<'_>,
 ) -> Result<Compiled, Diagnostics> {
-    let Adjustments { thresholds, replaces_thresholds, workflows, may_lack_secrets } = adjustments;
+    let Adjustments { thresholds, replaces_thresholds, workflows, may_lack_secrets, public } =
+        adjustments;
     let missing_secret =
         if may_lack_secrets { MissingSecret::IsWarning } else { MissingSecret::IsError };
-    let edits = TreeEdits { thresholds, replaces_thresholds, selection: None };
+    let edits = TreeEdits { thresholds, replaces_thresholds, public, selection: None };
     let whole = compile_with(text, options, missing_secret, edits).map_err(with_example)?;
     if workflows.is_empty() {
         return Ok(whole);
@@ -79,7 +82,8 @@ fn compile_selection(
 
     // The test's own thresholds may name the removed workflows, so they come from the first pass.
     // So do the warnings, because blocks and data now appear to be unused.
-    let edits = TreeEdits { thresholds, replaces_thresholds: true, selection: Some(&selection) };
+    let edits =
+        TreeEdits { thresholds, replaces_thresholds: true, public, selection: Some(&selection) };
     let mut selected = compile_with(text, options, missing_secret, edits)?;
     selected.warnings = whole.warnings;
     for name in &selection.needed_loads {
@@ -144,6 +148,7 @@ fn with_example(mut errors: Diagnostics) -> Diagnostics {
 pub(super) struct TreeEdits<'a> {
     thresholds: &'a [String],
     replaces_thresholds: bool,
+    pub(super) public: &'a [String],
     selection: Option<&'a Selection>,
 }
 

@@ -84,8 +84,8 @@ impl<'n> Compiler<'n> {
         self.add_iteration_thresholds(file, &mut plan);
 
         if !self.collector.has_errors() {
-            // This masks step names, embeds the masked source if it fits, and reports a plan that
-            // is too large or cannot be decoded again.
+            // This embeds the masked source if it fits, and reports a plan that is too large or
+            // cannot be decoded again.
             self.prepare_for_storage(&mut plan, text);
         }
         plan

@@ -111,7 +111,7 @@ impl<'n> Compiler<'n> {
             let is_secret = ["secret_access_key", "session_token"].contains(&name);
             if is_secret && literal_text(node).is_some() {
                 self.warn_of_literal_secret(node, &format!("`{name}`"));
-                self.mask_in_source(node, "***".to_owned());
+                self.mask_in_source(node);
             }
         }
         Auth::Aws(self.named_templates(Some(aws)))

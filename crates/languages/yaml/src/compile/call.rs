@@ -80,8 +80,8 @@ impl<'n> Compiler<'n> {
     fn written_keys(&mut self, section: &Section, written: Fields<'n>) -> Option<CallKeys> {
         let mut keys = CallKeys::default();
         for (name, _, node) in written.iter() {
-            if let Some(masked) = literal_text(node).and_then(|text| masked_key_value(name, text)) {
-                self.mask_in_source(node, masked);
+            if literal_text(node).and_then(|text| masked_key_value(name, text)).is_some() {
+                self.mask_in_source(node);
             }
 
             let declared = section.keys.iter().find(|key| key.name == name);

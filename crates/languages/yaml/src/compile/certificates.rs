@@ -127,7 +127,7 @@ impl Compiler<'_> {
         if let Some(password) = literal_text(node) {
             if !password.is_empty() {
                 self.warn_of_literal_secret(node, "the password");
-                self.mask_in_source(node, "***".to_owned());
+                self.mask_in_source(node);
             }
             return Some(password.to_owned());
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::error::Error;
 
 use hyperscale_model::BlobHash;
-use hyperscale_plan::{Capabilities, Plan, Secrets};
+use hyperscale_plan::{Capabilities, Plan, Secrets, VariableUse};
 use hyperscale_protocol::Registry;
 
 use crate::diagnostics::Diagnostic;
@@ -65,9 +65,9 @@ pub fn no_scripts(_: &str) -> Result<ScriptCode, CallerError> {
 /// A compiled test.
 #[derive(Debug, Clone)]
 pub struct Compiled {
-    /// The plan to submit. It contains no secret values.
+    /// The plan to submit. It contains no values of declared secrets.
     pub plan: Plan,
-    /// The values of the declared secrets.
+    /// The values of the declared secrets, and the private values that outputs must hide.
     pub secrets: Secrets,
     /// Rows, bodies, and scripts that the plan references by hash, without duplicates.
     pub blobs: Vec<(BlobHash, Vec<u8>)>,
@@ -84,4 +84,6 @@ pub struct Compiled {
     pub detected: BTreeMap<String, String>,
     /// Whether an arrival rate has its own `max_vus`, instead of the default for its rate.
     pub sets_max_vus: bool,
+    /// The environment variables that the test asks for.
+    pub variables: VariableUse,
 }

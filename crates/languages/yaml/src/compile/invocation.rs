@@ -1,6 +1,6 @@
 //! Records what has shaped a test apart from its file, and fills the blanks of a stored test.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_plan::{ArgumentRecorder, Invocation, Plan, Secrets, blanks};
 
@@ -9,25 +9,40 @@ use crate::yaml::{Kind, Node};
 
 type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// The record of a test that was compiled with these overrides, and has read these variables.
+/// What a test has received from outside its file.
+pub(super) struct Given<'a> {
+    pub(super) sets: &'a [(String, String)],
+    /// The variables that it has asked for, with the values of those that are set.
+    pub(super) variables: &'a BTreeMap<String, Option<String>>,
+    /// The names whose values results may show.
+    pub(super) public: BTreeSet<String>,
+}
+
+/// Adds the record of what a test was given to its plan, and the private values to `secrets`.
 pub(super) fn record(
-    plan: &Plan,
-    secrets: &Secrets,
-    sets: &[(String, String)],
-    variables: &BTreeMap<String, String>,
+    plan: &mut Plan,
+    secrets: &mut Secrets,
+    Given { sets, variables, public }: Given<'_>,
     environment: Option<String>,
-) -> Invocation {
-    let mut recorder = ArgumentRecorder::new(plan, secrets);
-    Invocation {
-        command: None,
+) {
+    let mut invocation = Invocation {
         environment,
-        variables: variables.iter().map(|(name, value)| recorder.variable(name, value)).collect(),
         secrets: plan.secrets.clone(),
-        changes: sets
-            .iter()
-            .map(|(path, value)| recorder.flag("--set", Some(&format!("{path}={value}"))))
-            .collect(),
+        public: Some(public),
+        ..Invocation::default()
+    };
+    plan.invocation = Some(invocation.clone().into());
+
+    let mut recorder = ArgumentRecorder::new(plan, secrets);
+    for (name, value) in variables {
+        invocation.variables.extend(value.as_ref().map(|value| recorder.variable(name, value)));
     }
+    for (path, value) in sets {
+        invocation.changes.push(recorder.flag("--set", Some(&format!("{path}={value}"))));
+    }
+
+    plan.invocation = Some(invocation.into());
+    recorder.hide_values(plan, secrets);
 }
 
 /// Fills the blanks of overrides, and returns an error for each override that still has one. A blank

@@ -1,10 +1,10 @@
 //! Makes a finished plan safe to send and to store: within its size limit, readable by the nodes of
 //! a cluster, and with a copy of its source text in which credentials are masked.
 
-use hyperscale_plan::credentials::{Redactor, Syntax, mask_labeled};
-use hyperscale_plan::expr::quote;
-use hyperscale_plan::{PLAN_BYTES_MAX, Plan};
+use hyperscale_plan::credentials::Redactor;
+use hyperscale_plan::{PLAN_BYTES_MAX, Plan, blanks};
 
+use super::stored_source::SourceMasker;
 use super::{Compiler, TEST_FILE_SOURCE};
 use crate::diagnostics::{Draft, Span};
 use crate::yaml::Node;
@@ -20,8 +20,6 @@ impl Compiler<'_> {
     /// Checks that the plan is within the size limit and can be decoded. Embeds the source text if
     /// there is room.
     pub(super) fn prepare_for_storage(&mut self, plan: &mut Plan, text: &str) {
-        plan.mask_step_names();
-
         let mut counter = ByteCounter { bytes: 0 };
         if serde_json::to_writer(&mut counter, plan).is_err() {
             let message = format!("the compiled test has more than {PLAN_BYTES_MAX} bytes");
@@ -31,27 +29,27 @@ impl Compiler<'_> {
             return;
         }
 
-        let source = self.masked_source(plan, text);
-        let source_bytes_max = ESCAPED_BYTES_MAX * source.len() + SOURCE_FIELD_BYTES;
-        if counter.bytes + source_bytes_max <= WITH_SOURCE_BYTES_MAX {
-            plan.source = Some(source);
-        }
+        plan.source = self.masked_source(plan, text).filter(|source| {
+            let source_bytes_max = ESCAPED_BYTES_MAX * source.len() + SOURCE_FIELD_BYTES;
+            counter.bytes + source_bytes_max <= WITH_SOURCE_BYTES_MAX
+        });
 
         self.check_round_trip(plan);
     }
 
     /// Returns the test file, followed by its included files as comments, without credentials.
-    fn masked_source(&self, plan: &Plan, text: &str) -> String {
-        let mut text = self.replace_masked_values(text, TEST_FILE_SOURCE);
-        for (source, file) in self.includes {
-            text += &format!("\n# Included: {}\n", file.name);
-            let included = self.replace_masked_values(&file.text, *source);
-            text.extend(included.lines().flat_map(|line| ["# ", line, "\n"]));
-        }
-
+    fn masked_source(&self, plan: &Plan, text: &str) -> Option<String> {
         let mut redactor = Redactor::new(&self.secrets);
         redactor.learn_from_plan(plan);
-        mask_labeled(&redactor.known().mask(&without_passwords(&text)), Syntax::TestFile)
+        let mut masker = SourceMasker::new(redactor, &self.literal_credentials, text);
+
+        let mut masked = masker.mask(TEST_FILE_SOURCE, text)?;
+        for (source, file) in self.includes {
+            masked += &format!("\n# Included: {}\n", file.name);
+            let included = blanks::as_masks(&masker.mask(*source, &file.text)?);
+            masked.extend(included.lines().flat_map(|line| ["# ", line, "\n"]));
+        }
+        Some(masked)
     }
 
     /// Reports a plan that cannot be decoded again. Only the decoder limits the nesting of JSON.
@@ -70,28 +68,13 @@ impl Compiler<'_> {
             .push(Draft::error(Span::default(), message).without_position().link("limits"));
     }
 
-    /// Replaces a value in the source text that results keep.
-    pub(super) fn mask_in_source(&mut self, node: &Node, shown: String) {
-        self.masked_values.insert(node.span, shown);
-    }
-
-    /// Applies the replacements of [`Self::mask_in_source`] to the text of one source.
-    fn replace_masked_values(&self, text: &str, source: u16) -> String {
-        let mut masked = String::new();
-        let mut copied_until = 0;
-        for (span, replacement) in &self.masked_values {
-            if span.source == source {
-                masked += text.get(copied_until..span.start as usize).unwrap_or_default();
-                quote(replacement, &mut masked);
-                copied_until = span.end as usize;
-            }
-        }
-        masked + text.get(copied_until..).unwrap_or_default()
+    /// Keeps a credential out of the source text that results keep.
+    pub(super) fn mask_in_source(&mut self, node: &Node) {
+        self.literal_credentials.push(node.span);
     }
 }
 
-/// Masks the passwords in URLs (`//USER:PASSWORD@HOST`), because the text is stored with the
-/// results. Placeholders are left as they are.
+/// Masks the passwords in URLs (`//USER:PASSWORD@HOST`). Placeholders are left as they are.
 pub(super) fn without_passwords(text: &str) -> String {
     let mut kept = String::with_capacity(text.len());
     let mut rest = text;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_expr::{Note, nearest};
+use hyperscale_plan::credentials::is_secret;
 use hyperscale_plan::expr::Value;
 use hyperscale_system::paths::with_slashes;
 
@@ -94,6 +95,10 @@ impl<'n> Compiler<'n> {
             }
 
             let default = self.read(Fields::of(node).get("default"), Consts::text);
+            if self.read(Fields::of(node).get("public"), Consts::bool) == Some(true) {
+                self.public_variables.push(name.to_owned());
+            }
+
             let value = (self.options.environment)(name).or(default);
             if value.is_none() {
                 self.collector.push(
@@ -113,10 +118,11 @@ impl<'n> Compiler<'n> {
             self.warn_of_missing_value(key, node);
             let value = self.constant_value(node);
             if let Some(value) = self.ok_or_report(value) {
-                let is_secret = ["password", "passwd", "secret", "token", "api_key", "apikey"]
-                    .iter()
-                    .any(|word| name.to_lowercase().contains(word));
-                if is_secret && matches!(&value, Value::Text(text) if !text.is_empty()) {
+                let is_literal = node.as_text().is_some_and(|text| !text.contains("${"));
+                if is_secret(&name)
+                    && is_literal
+                    && matches!(&value, Value::Text(text) if !text.is_empty())
+                {
                     self.warn_of_literal_secret(node, &format!("`{name}`"));
                 }
                 self.var_origins.insert(name.clone(), self.origin(node));

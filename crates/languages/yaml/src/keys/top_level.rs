@@ -1,6 +1,6 @@
 //! The keys at the top level of a test file, and those of `env` and `defaults`.
 
-use hyperscale_protocol::spec::Kind::{Count, Duration, File, Json, List, Map, OneOf, Text};
+use hyperscale_protocol::spec::Kind::{Bool, Count, Duration, File, Json, List, Map, OneOf, Text};
 use hyperscale_protocol::spec::{Section, key, sub};
 
 use super::kinds::{HEADERS, METRIC_KIND, PAUSE, STEPS, TAGS};
@@ -137,9 +137,12 @@ pub(super) static ENV: Section = Section {
     name: "env",
     heading: "Environment",
     anchor: "environment",
-    doc: "Declare an environment variable under `env` to read it as `${env.NAME}`.",
+    doc: "Declare an environment variable under `env` to read it as `${env.NAME}`. Results and logs hide its value, unless you make it `public`.",
     required: &[],
-    keys: &[key("default", Text, "", "Provides the value to use if the variable is not set")],
+    keys: &[
+        key("default", Text, "", "Provides the value to use if the variable is not set"),
+        key("public", Bool, "false", "Lets results and logs show the value"),
+    ],
 };
 
 pub(super) static DEFAULTS: Section = Section {

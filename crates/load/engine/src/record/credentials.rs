@@ -4,7 +4,7 @@ use std::cell::{OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use hyperscale_plan::credentials::Redactor;
+use hyperscale_plan::credentials::{CredentialSegments, Redactor};
 
 use crate::work::Work;
 
@@ -14,6 +14,7 @@ const AUTHORIZATIONS_MAX: usize = 16;
 #[derive(Debug, Default)]
 pub(crate) struct KnownCredentials {
     of_plan: OnceCell<Redactor>,
+    in_paths: OnceCell<CredentialSegments>,
     /// The most recent `authorization` headers with tokens that Hyperscale has fetched.
     authorizations: RefCell<VecDeque<Rc<str>>>,
     /// A test often logs or throws the response to a failed request, which may repeat its credentials.
@@ -27,6 +28,10 @@ impl KnownCredentials {
             recent.push_front(Rc::clone(header));
             recent.truncate(AUTHORIZATIONS_MAX);
         }
+    }
+
+    pub(crate) fn in_paths(&self, work: &Work) -> &CredentialSegments {
+        self.in_paths.get_or_init(|| CredentialSegments::of(&work.plan))
     }
 
     pub(crate) fn redactor(&self, work: &Work) -> Redactor {

@@ -121,8 +121,12 @@ impl Reporter {
         let in_flight = run.extras.open_requests.borrow().count();
         let oldest = run.extras.open_requests.borrow().oldest_age(clock::now());
         let vus = self.take_vus(kind);
-        let slowest =
-            run.extras.slowest.borrow_mut().take(&run.recorder.borrow(), &run.work.secrets);
+        let in_paths = run.extras.credentials.in_paths(&run.work);
+        let slowest = run.extras.slowest.borrow_mut().take(
+            &run.recorder.borrow(),
+            &run.work.secrets,
+            in_paths,
+        );
 
         // If reports were skipped, the window that was open is older than the one that closes.
         let closed = self.windows.moved_to(at);

@@ -5,6 +5,7 @@ use std::time::Duration;
 use hyperscale_metrics::{Phases, Recorder, SlowRequest, StepIndex, StepPartIndex};
 use hyperscale_model::Outcome;
 use hyperscale_plan::Secrets;
+use hyperscale_plan::credentials::CredentialSegments;
 use hyperscale_protocol::{Trace, TraceId, server_times};
 use hyperscale_protocol_http::PreparedCall;
 
@@ -112,12 +113,17 @@ impl Slowest {
     }
 
     /// Returns the requests that have entered a ranking since the last window.
-    pub(crate) fn take(&mut self, recorder: &Recorder, secrets: &Secrets) -> Vec<SlowRequest> {
+    pub(crate) fn take(
+        &mut self,
+        recorder: &Recorder,
+        secrets: &Secrets,
+        in_paths: &CredentialSegments,
+    ) -> Vec<SlowRequest> {
         let mut requests = Vec::new();
         for ranking in self.steps.iter_mut().chain(&mut self.parts) {
             for entry in ranking.entries.iter_mut().filter(|entry| !entry.is_reported) {
                 entry.is_reported = true;
-                requests.push(entry.to_slow_request(recorder, secrets));
+                requests.push(entry.to_slow_request(recorder, secrets, in_paths));
             }
         }
 
@@ -127,7 +133,12 @@ impl Slowest {
 }
 
 impl Entry {
-    fn to_slow_request(&self, recorder: &Recorder, secrets: &Secrets) -> SlowRequest {
+    fn to_slow_request(
+        &self,
+        recorder: &Recorder,
+        secrets: &Secrets,
+        in_paths: &CredentialSegments,
+    ) -> SlowRequest {
         let FinishedRequest { step, part, at, latency, phases, outcome } = self.ended;
         let server = server_times(&self.server).take(SERVER_TIMES_MAX);
         SlowRequest {
@@ -138,8 +149,10 @@ impl Entry {
             phases,
             outcome,
             status: self.status,
-            request: secrets
-                .mask_truncated(self.request.as_bytes(), SlowRequest::REQUEST_BYTES_MAX),
+            request: secrets.mask_truncated(
+                in_paths.mask(step, &self.request).as_bytes(),
+                SlowRequest::REQUEST_BYTES_MAX,
+            ),
             trace: self.trace.map(|trace| (trace.to_string(), trace.is_sampled)),
             server: server.map(|(name, time)| (secrets.mask(name), time)).collect(),
         }

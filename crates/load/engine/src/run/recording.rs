@@ -70,7 +70,12 @@ impl Run {
         // The test may log the response, which can repeat the credentials of this request. So the
         // redactor needs the request even if no example is kept.
         if let Evidence::Exchange(request, _) = call.evidence {
-            let text = request.unmasked_text(Exchange::TEXT_BYTES_MAX);
+            let mut text = request.unmasked_text(Exchange::TEXT_BYTES_MAX);
+            // The credentials in its path get a label, by which the redactor recognizes them.
+            let (_, url) = request.method_and_url().unwrap_or_default();
+            for value in self.extras.credentials.in_paths(&self.work).values(call.group.step, url) {
+                text.extend(format!("\n?token={value}").bytes());
+            }
             self.extras.credentials.last_failed_request.replace(text);
         }
 

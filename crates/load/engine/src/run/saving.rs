@@ -15,15 +15,16 @@ use crate::record::failure_log::failure_row;
 impl Run {
     /// Saves a row of a file.
     ///
-    /// The gate stores the row, so declared secrets are masked. Other credentials stay as they are,
+    /// The gate stores the row, so declared secrets are masked. Other values stay as they are,
     /// because a test may save tokens in order to use them later.
     pub fn save_values(&self, file: &str, mut values: Vec<Value>) {
         let mut batch = RowBatch::new(RowDestination::Values(file.to_owned()));
 
-        if !self.work.secrets.0.is_empty() {
+        let declared = self.work.secrets.declared();
+        if !declared.is_empty() {
             for value in &mut values {
                 let text = value.to_string();
-                let masked = self.work.secrets.mask(&text);
+                let masked = declared.mask(&text);
                 if masked != text {
                     *value = Value::text(&masked);
                     batch.masked = 1;
