@@ -8,6 +8,7 @@ mod cert;
 mod cluster;
 mod compare;
 mod completions;
+mod delete;
 mod demo;
 mod history;
 mod import;
@@ -114,6 +115,8 @@ pub(crate) enum Command {
     Compare(compare::CompareArgs),
     /// Make a run the baseline that later runs are compared with
     Baseline(baseline::BaselineArgs),
+    /// Delete a finished run
+    Delete(delete::DeleteArgs),
     /// Check test files without running them
     Validate(validate::ValidateArgs),
     /// List the nodes of a cluster
@@ -243,6 +246,7 @@ impl Command {
             Self::Cancel(args) => block_on(cancel::cancel(args)),
             Self::History(args) => block_on(history::history(args)),
             Self::Baseline(args) => block_on(baseline::baseline(args)),
+            Self::Delete(args) => block_on(delete::delete(args)),
             Self::Results(args) => block_on(results::results(args)),
             Self::Compare(args) => block_on(compare::compare(args)),
             Self::Target(target) => target::serve(target),

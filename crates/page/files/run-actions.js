@@ -18,7 +18,7 @@ export function drawActions(run, source) {
   ];
   const again = plan.file && h("a.button", { href: "new.html?run=" + plan.id }, "Run again"),
     compare = h("a.button", { href: "compare.html?after=" + plan.id }, "Compare");
-  return [isOver(view) ? [again, compare] : whileItRuns, button("Share…", keep)];
+  return [isOver(view) ? [again, compare, button("Delete…", remove)] : whileItRuns, button("Share…", keep)];
 }
 
 export const pause = (run, source) => act(run, source, "steer", { pause: run.view.state !== "paused" });
@@ -29,6 +29,10 @@ const cancel = (run, source) =>
 const stop = (run, source) => ask(`Stop ${run.plan.name}?`,
   "No new iterations start, and running iterations can finish. “Stop now” interrupts them, and their requests count as cancelled.",
   ["Stop", () => act(run, source, "cancel")], ["Stop now", () => act(run, source, "cancel", { now: true })]);
+
+const remove = (run, source) => ask(`Delete this run of ${run.plan.name}?`,
+  "Its results and notes are removed from every gate, and cannot be restored.",
+  ["Delete the run", () => act(run, source, "delete").then(() => location.assign("index.html"))]);
 
 export function note(run, source, at) {
   let text = "";

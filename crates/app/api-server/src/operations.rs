@@ -328,6 +328,24 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         handler: || post(runs::set_baseline),
     },
     Operation {
+        id: "delete_run",
+        method: "post",
+        path: "/api/v1/jobs/{job}/delete",
+        needs: Some(Access::Run),
+        is_limited: true,
+        class: PriorityClass::Control,
+        summary: "Delete a finished run from every gate. Without an `admin` token, the run must be \
+                  the client's own.",
+        query: &[],
+        body: None,
+        response: Success {
+            status: 200,
+            content: Content::Json("Run"),
+            text: "The run, after the gates have committed its deletion.",
+        },
+        handler: || post(runs::delete),
+    },
+    Operation {
         id: "add_note",
         method: "post",
         path: "/api/v1/jobs/{job}/notes",

@@ -1,4 +1,4 @@
-//! Handlers for finished runs: the history, comparisons, baselines, and notes.
+//! Handlers for finished runs: the history, comparisons, baselines, notes, and deletion.
 
 use axum::Json;
 use axum::extract::{Extension, Request, State};
@@ -156,6 +156,23 @@ pub(crate) async fn set_baseline(
     // The history stores the choice of a baseline as an annotation of the run, like a note.
     api.annotate(client, job, AnnotationContent::Baseline { name: run.name.clone() }).await?;
     run.is_baseline = true;
+    Ok(Json(run).into_response())
+}
+
+pub(crate) async fn delete(
+    State(api): State<Api>,
+    Extension(Caller { client, access }): Extension<Caller>,
+    JobPath(job): JobPath,
+) -> HandlerResult {
+    let run = api.finished_run(job).await?;
+    let run = run.ok_or_else(|| not_found("this gate knows no finished run with this ID"))?;
+    if access != Access::Admin && run.client != client {
+        let owner = &run.client;
+        let message = format!("the run belongs to `{owner}`; use an `admin` token to delete it");
+        return Err(Problem::new(StatusCode::FORBIDDEN, "not-yours", &message));
+    }
+
+    api.annotate(client, job, AnnotationContent::Deletion).await?;
     Ok(Json(run).into_response())
 }
 

@@ -12,7 +12,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
         &["new", "import", "record", "validate", "plan", "ping", "reference", "schema"],
     ),
     ("Run a test", &["run", "k6", "locust", "capacity"]),
-    ("Read results", &["history", "results", "compare", "baseline"]),
+    ("Read results", &["history", "results", "compare", "baseline", "delete"]),
     ("Use a cluster", &["submit", "jobs", "status", "watch", "cancel"]),
     ("Operate a cluster", &["serve", "gate", "manager", "worker", "cert", "nodes", "cluster"]),
     ("Set up this machine", &["browser", "completions"]),

@@ -5,6 +5,10 @@ const assert = require("node:assert/strict");
 const { chromium } = require("playwright-core");
 
 const [executablePath, runPage, target, secrets] = process.argv.slice(2);
+// It is only checked, and never started.
+const OTHER_TEST = `env: { BASE_URL: { default: "http://127.0.0.1:9" } }
+target: \${env.BASE_URL}
+workflows: { w: { load: once, steps: [ get: / ] } }`;
 
 /** @param {import("playwright-core").Page} page */
 async function runAgain(page) {
@@ -16,7 +20,6 @@ async function runAgain(page) {
   await says("#effective", target);
   await page.getByRole("link", { name: "Run again" }).click();
   await says("#verdict", "was not stored with the run");
-  await says("#missing", "API_KEY");
   assert.ok(await start.isDisabled());
   assert.ok(!(await page.locator("#text").inputValue()).includes("***"));
 
@@ -37,6 +40,29 @@ async function runAgain(page) {
   await start.click();
   await page.waitForURL(/run\.html/);
   await page.getByRole("link", { name: "Run again" }).waitFor();
+
+  await expectNothingInherited(page);
+  await page.goto(runPage);
+  await page.getByRole("button", { name: "Delete…" }).click();
+  await page.getByRole("button", { name: "Delete the run" }).click();
+  await page.waitForURL(/index\.html/);
+}
+
+/**
+ * Checks that neither a new run nor a pasted test has the overrides and variables of the page's run.
+ * @param {import("playwright-core").Page} page
+ */
+async function expectNothingInherited(page) {
+  await page.getByRole("link", { name: "Run again" }).click();
+  await page.locator("#overrides", { hasText: "run.seed" }).waitFor();
+  await page.locator("#text").selectText();
+  await page.keyboard.insertText(OTHER_TEST);
+  await page.locator("#target", { hasText: "http://127.0.0.1:9" }).waitFor();
+  assert.ok(await page.locator("#overrides-section").isHidden());
+
+  await page.getByRole("link", { name: "New run" }).click();
+  await page.locator("#verdict", { hasText: "Ready" }).waitFor();
+  assert.ok(await page.locator("#overrides-section").isHidden());
 }
 
 (async () => {

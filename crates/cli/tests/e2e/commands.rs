@@ -8,8 +8,9 @@ use hyperscale_testkit::{Process, WITHIN, World, free_addresses};
 use serde_json::Value;
 
 /// The commands whose happy path is tested here, in another module, or in `testing/e2e`.
-const CALLED: [&str; 34] = [
+const CALLED: [&str; 35] = [
     "baseline",
+    "delete",
     "browser",
     "capacity",
     "run",

@@ -1,4 +1,4 @@
-//! Annotations of runs: notes and baselines.
+//! Annotations of runs: notes, baselines, and deletions.
 //!
 //! Each gate keeps its own history, so each must apply every annotation. The state holds the latest
 //! ones for gates that catch up from a snapshot.
@@ -44,6 +44,11 @@ impl Gate {
     /// Adds a committed annotation to the history, and to the events of a running job.
     pub(crate) fn on_annotated(&mut self, annotation: &Annotation) {
         self.outputs.push(Output::StoreMark { mark: annotation.clone() });
+        if annotation.what == AnnotationContent::Deletion
+            && !self.state.jobs.contains_key(&annotation.job)
+        {
+            self.drop_job_data(annotation.job);
+        }
 
         let has_ended = self.state.is_over(annotation.job);
         if let AnnotationContent::Note { at_ms, text } = &annotation.what

@@ -93,6 +93,7 @@ pub(crate) fn decision(index: u64, entry: &Entry) -> Option<Decision> {
                 AnnotationContent::Baseline { name } => ("baseline_set", name.clone()),
                 AnnotationContent::Note { text, .. } => ("run_noted", text.clone()),
                 AnnotationContent::Verdict { verdict, .. } => ("run_noted", verdict.event_text()),
+                AnnotationContent::Deletion => ("run_deleted", String::new()),
             };
             Decision { by: Some(by.to_string()), detail, ..about_job(what, job) }
         }

@@ -205,14 +205,19 @@ impl Gate {
     }
 
     fn on_job_forgotten(&mut self, job: JobId, applied: Applied) {
+        // A result that has not arrived by now can only come from another gate's history.
+        if !self.stored.contains(&job) && applied == Applied::Changed {
+            self.open_history_gap();
+        }
+        self.drop_job_data(job);
+    }
+
+    /// Drops what this gate keeps of a job that has left the state.
+    pub(crate) fn drop_job_data(&mut self, job: JobId) {
         self.results.remove(&job);
         self.owned_jobs.remove(&job);
         self.replicas.forget(job);
-
-        // A result that has not arrived by now can only come from another gate's history.
-        if !self.stored.remove(&job) && applied == Applied::Changed {
-            self.open_history_gap();
-        }
+        self.stored.remove(&job);
         self.has_forgotten_jobs = true;
     }
 

@@ -99,6 +99,8 @@ pub enum AnnotationContent {
         /// The verdict.
         verdict: ClientVerdict,
     },
+    /// Removes the run with its other annotations, and keeps any copy from bringing it back.
+    Deletion,
 }
 
 /// Converts notes and verdicts to events, except those added while the job ran, which are events already.
@@ -111,7 +113,7 @@ pub fn notes_as_events<'a>(
         let (at_ms, text) = match &note.what {
             AnnotationContent::Note { at_ms, text } => (*at_ms, text.clone()),
             AnnotationContent::Verdict { at_ms, verdict } => (*at_ms, verdict.event_text()),
-            AnnotationContent::Baseline { .. } => return None,
+            AnnotationContent::Baseline { .. } | AnnotationContent::Deletion => return None,
         };
         let text = format!("{text} ({})", note.by);
 

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use crate::decode_value;
 
 /// The lowest protocol version that this node supports.
-pub const PROTOCOL_MIN: u32 = 4;
+pub const PROTOCOL_MIN: u32 = 5;
 /// The highest protocol version that this node supports.
-pub const PROTOCOL_MAX: u32 = 4;
+pub const PROTOCOL_MAX: u32 = 5;
 
 /// The identity of a node. Cluster and environment are checked before anything else.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

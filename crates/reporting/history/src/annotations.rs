@@ -8,6 +8,7 @@ use rusqlite::types::Type;
 use rusqlite::{Connection, OptionalExtension as _, Row, params};
 
 use crate::History;
+use crate::deletion::{all_deletions, is_deleted};
 use crate::error::{HistoryError, Result};
 use crate::sql::{as_count, as_int, job_at};
 
@@ -19,14 +20,21 @@ const SELECT_VERDICTS: &str = "SELECT at, verdict, client, written, job FROM ver
 const SELECT_BASELINES: &str = "SELECT name, job, client, written FROM baselines";
 
 impl History {
-    /// Stores a note, a verdict, or a baseline. Idempotent; a baseline does not replace a later one.
+    /// Stores a note, a verdict, or a baseline, or deletes a run. Idempotent; a baseline does not
+    /// replace a later one.
     ///
     /// # Errors
     ///
     /// If the disk is full or broken.
-    pub fn annotate(&self, Annotation { job, by, at, what }: &Annotation) -> Result<()> {
+    pub fn annotate(&self, annotation: &Annotation) -> Result<()> {
+        let Annotation { job, by, at, what } = annotation;
+        if is_deleted(&self.db(), *job)? {
+            return Ok(());
+        }
+
         let written = as_int(at.as_millis());
         match what {
+            AnnotationContent::Deletion => return self.delete(annotation),
             AnnotationContent::Baseline { name } => self.db().execute(
                 "INSERT INTO baselines VALUES (?1, ?2, ?3, ?4) ON CONFLICT DO UPDATE \
                  SET job = excluded.job, client = excluded.client, written = excluded.written \
@@ -92,7 +100,7 @@ impl History {
         let verdict_of = |Annotation { by, what, .. }| match what {
             AnnotationContent::Verdict { verdict, .. } => Some((by, verdict)),
             AnnotationContent::Note { text, .. } => Some((by, verdict_in_note(&text)?)),
-            AnnotationContent::Baseline { .. } => None,
+            AnnotationContent::Baseline { .. } | AnnotationContent::Deletion => None,
         };
         Ok(ClientVerdicts(self.notes(job)?.into_iter().filter_map(verdict_of).collect()))
     }
@@ -139,7 +147,7 @@ impl ClientVerdicts {
     }
 }
 
-/// Reads all baselines, followed by all notes and verdicts.
+/// Reads all baselines, followed by all notes, verdicts, and deletions.
 pub(crate) fn all_annotations(db: &Connection) -> rusqlite::Result<Vec<Annotation>> {
     let mut baseline_query = db.prepare(SELECT_BASELINES)?;
     let mut note_query = db.prepare(SELECT_NOTES)?;
@@ -153,6 +161,7 @@ pub(crate) fn all_annotations(db: &Connection) -> rusqlite::Result<Vec<Annotatio
             annotations.push(verdict?);
         }
     }
+    annotations.extend(all_deletions(db)?);
     Ok(annotations)
 }
 

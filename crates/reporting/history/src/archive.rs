@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_model::{Format, JobId, WallTime};
-use hyperscale_results::{Annotation, JobResult};
+use hyperscale_results::{Annotation, AnnotationContent, JobResult};
 use serde::{Deserialize, Serialize};
 
 use crate::History;
@@ -54,7 +54,7 @@ pub struct Merged {
     pub added: u64,
     /// Runs that the history had already.
     pub known: u64,
-    /// Runs that its retention does not keep.
+    /// Runs that its retention does not keep, or that a user has deleted.
     pub expired: u64,
 }
 
@@ -140,8 +140,11 @@ impl History {
             }
         }
 
+        let deletions = both.marks.iter().filter(|mark| mark.what == AnnotationContent::Deletion);
+        let deleted: BTreeSet<JobId> = deletions.map(|mark| mark.job).collect();
+
         // Job IDs sort by time, so the oldest run comes first.
-        let offered = other.runs.keys().copied();
+        let offered = other.runs.keys().copied().filter(|job| !deleted.contains(job));
         Ok(offered.filter(|job| !own.runs.contains_key(job) && !expired.contains(job)).collect())
     }
 

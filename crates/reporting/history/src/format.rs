@@ -16,7 +16,7 @@ use crate::sql::begin_write;
 const MIGRATIONS: [&str; 2] = [include_str!("schema.sql"), include_str!("schema-2.sql")];
 
 /// Tables that earlier releases can ignore, and that therefore need no new version.
-const ADDITIONS: &str = include_str!("additions.sql");
+pub(crate) const ADDITIONS: &str = include_str!("additions.sql");
 
 /// The format of the tables, which the file has in `PRAGMA user_version`.
 pub const HISTORY_FORMAT: Format = Format { name: "the history", version: 2 };

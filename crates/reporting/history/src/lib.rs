@@ -18,6 +18,7 @@ mod annotations;
 mod archive;
 mod baseline;
 mod catalog;
+mod deletion;
 mod error;
 mod format;
 mod list;
@@ -41,7 +42,9 @@ pub use crate::error::HistoryError;
 use crate::error::Result;
 pub use crate::format::{HISTORY_FORMAT, NotImported};
 pub use crate::request::HistoryRequest;
-use crate::run_tables::{checksum, insert_run, parse_result, remove_run, test_hash};
+use crate::run_tables::{
+    checksum, insert_run, parse_result, remove_run, remove_unused_tests, test_hash,
+};
 use crate::sql::begin_write;
 
 /// Maximum wait for another process to release its lock on the file.
@@ -210,7 +213,7 @@ impl History {
         for job in &expired {
             remove_run(&transaction, &job.to_string())?;
         }
-        transaction.execute("DELETE FROM tests WHERE test NOT IN (SELECT test FROM runs)", [])?;
+        remove_unused_tests(&transaction)?;
         transaction.commit()?;
 
         // Deleting rows does not shrink the file. This pragma frees one page for each row that is

@@ -14,6 +14,7 @@ use hyperscale_results::{
 };
 use rusqlite::{Transaction, params};
 
+use crate::deletion::is_deleted;
 use crate::error::{HistoryError, Result};
 use crate::sql::as_int;
 
@@ -21,7 +22,7 @@ use crate::sql::as_int;
 const RESULT_TABLES: [&str; 6] = ["runs", "labels", "steps", "thresholds", "series", "results"];
 
 /// Adds or replaces a run, and keeps its notes. `test` is its [`test_hash`], and `json` is the
-/// serialized result.
+/// serialized result. A deleted run is ignored.
 pub(crate) fn insert_run(
     transaction: &Transaction<'_>,
     result: &JobResult,
@@ -29,6 +30,9 @@ pub(crate) fn insert_run(
     json: &str,
 ) -> Result<()> {
     let summary = &result.summary;
+    if is_deleted(transaction, summary.job)? {
+        return Ok(());
+    }
     let job = summary.job.to_string();
     remove_result(transaction, &job)?;
 
@@ -56,6 +60,11 @@ pub(crate) fn remove_run(transaction: &Transaction<'_>, job: &str) -> Result<()>
     remove_result(transaction, job)?;
     transaction.execute("DELETE FROM notes WHERE job = ?1", [job])?;
     transaction.execute("DELETE FROM verdicts WHERE job = ?1", [job])?;
+    Ok(())
+}
+
+pub(crate) fn remove_unused_tests(transaction: &Transaction<'_>) -> Result<()> {
+    transaction.execute("DELETE FROM tests WHERE test NOT IN (SELECT test FROM runs)", [])?;
     Ok(())
 }
 

@@ -422,6 +422,32 @@ fn a_run_that_was_removed_is_not_fetched_back_unless_it_is_a_baseline() {
 }
 
 #[test]
+fn a_deleted_run_leaves_every_history_and_never_comes_back() {
+    let [own, other] = [(); 2].map(|()| History::in_memory().unwrap());
+    let [deleted, kept] = [1, 2].map(|minutes| run("shop", minutes, Verdict::Passed));
+    let job = deleted.summary.job;
+    let mark = |what| Annotation { job, by: "ann".into(), at: WallTime(NOW), what };
+    for history in [&own, &other] {
+        history.put(&deleted).unwrap();
+        history.put(&kept).unwrap();
+        history.annotate(&mark(AnnotationContent::Baseline { name: "shop".to_owned() })).unwrap();
+    }
+    let backup = other.archive(|_| true).unwrap();
+    let (now, retention) = (WallTime(NOW), Retention::DEFAULT);
+
+    own.annotate(&mark(AnnotationContent::Deletion)).unwrap();
+    assert_eq!(own.reconcile(&other.catalog().unwrap(), now, retention).unwrap(), []);
+    other.reconcile(&own.catalog().unwrap(), now, retention).unwrap();
+
+    for history in [&own, &other] {
+        history.put(&deleted).unwrap();
+        assert_eq!(history.merge(&backup, now, retention).unwrap().added, 0);
+        assert_eq!((history.result(job).unwrap(), history.baseline("shop").unwrap()), (None, None));
+        assert!(history.result(kept.summary.job).unwrap().is_some());
+    }
+}
+
+#[test]
 fn an_archive_with_a_changed_result_adds_nothing() {
     let json = serde_json::to_string(&filled().archive(|_| true).unwrap()).unwrap();
     let changed: Archive = serde_json::from_str(&json.replacen("4be19c7", "4be19c8", 1)).unwrap();

@@ -63,6 +63,7 @@ mod partial;
 mod playground;
 mod plugins;
 mod pods;
+mod private_values;
 mod readme;
 mod receivers;
 mod recovery;

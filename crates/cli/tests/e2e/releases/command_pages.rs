@@ -53,7 +53,7 @@ const PAGES: [Page; 6] = [
         title: "Commands for results",
         introduction: "Use these commands to find, show, and compare earlier runs. Each run has a \
             job ID, which `hyperscale history` lists.",
-        commands: &["history", "results", "compare", "baseline"],
+        commands: &["history", "results", "compare", "baseline", "delete"],
     },
     Page {
         file: "k6-and-locust.md",

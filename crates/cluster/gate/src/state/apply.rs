@@ -14,7 +14,7 @@ use hyperscale_model::{
     DatacenterId, EndStatus, Fence, Incarnation, JobId, NodeId, PartIndex, Verdict, WallTime,
     WantedVoters,
 };
-use hyperscale_results::Annotation;
+use hyperscale_results::{Annotation, AnnotationContent};
 use hyperscale_wire::StopMode;
 
 use crate::ring::owner;
@@ -245,6 +245,11 @@ impl State {
             self.marks.remove(0);
         }
         self.marks.push(mark.clone());
+
+        // The state has a job only for some time after its end, so there may be none to forget.
+        if mark.what == AnnotationContent::Deletion {
+            self.forget_job(mark.job);
+        }
         Some(())
     }
 
