@@ -12,23 +12,11 @@ use super::timeline::TimedEntry;
 
 /// Number of pages at the start of a recording that can decide its site.
 const PAGES_MAX: usize = 20;
-/// Labels that form a public suffix together with a country code, as in `co.uk`.
-const SUFFIX_LABELS: [&str; 7] = ["co", "com", "org", "net", "gov", "ac", "edu"];
 
-/// Returns a key that is equal for the URLs of one site, guessed without the Public Suffix List.
-/// The key is only for comparisons: its labels are in reverse order.
+/// Returns the registrable domain of a URL by the Public Suffix List, or else its whole host.
 pub(super) fn site_of(url: &Url) -> String {
-    let Some(url::Host::Domain(host)) = url.host() else {
-        return url.host_str().unwrap_or_default().to_owned();
-    };
-
-    let mut labels: Vec<&str> = host.rsplit('.').collect();
-    let site_labels = match labels[..] {
-        [country, second, ..] if country.len() == 2 && SUFFIX_LABELS.contains(&second) => 3,
-        _ => 2,
-    };
-    labels.truncate(site_labels);
-    labels.join(".")
+    let host = url.host_str().unwrap_or_default();
+    url.domain().and_then(psl::domain_str).unwrap_or(host).to_owned()
 }
 
 /// Returns the site of the first page that the user worked with. Without pages, as in the
@@ -73,4 +61,22 @@ fn most_frequent(keys: Vec<String>) -> Option<String> {
         *count += 1;
     }
     ranks.into_iter().max_by_key(|(_, rank)| *rank).map(|(key, _)| key)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_customers_of_one_platform_are_different_sites() {
+        for (host, site) in [
+            ("shop.azurewebsites.net", "shop.azurewebsites.net"),
+            ("api.shop.ne.jp", "shop.ne.jp"),
+            ("www.shop.test", "shop.test"),
+            ("localhost", "localhost"),
+            ("127.0.0.1", "127.0.0.1"),
+        ] {
+            assert_eq!(site_of(&Url::parse(&format!("http://{host}/")).unwrap()), site);
+        }
+    }
 }

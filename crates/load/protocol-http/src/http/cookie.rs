@@ -71,7 +71,8 @@ impl Cookie {
             domain: domain.as_deref().unwrap_or(site.host).to_ascii_lowercase().into(),
             path: path.unwrap_or(site.default_path().as_bytes()).into(),
             expires: max_age.map(|age| now.saturating_add(age)).or(expires),
-            is_host_only: domain.is_none(),
+            // A host that is itself a public suffix does not speak for the sites below it.
+            is_host_only: domain.as_deref().is_none_or(is_public_suffix),
             is_secure,
             rules: if site.imitates_go { Rules::K6 } else { Rules::Browser },
         })
@@ -163,6 +164,11 @@ fn is_subdomain(host: &str, domain: &str) -> bool {
         && host.parse::<IpAddr>().is_err()
 }
 
+/// Whether anyone can register a name below a domain, as below `co.uk` or `github.io`.
+fn is_public_suffix(domain: &str) -> bool {
+    psl::domain_str(&domain.to_ascii_lowercase()).is_none()
+}
+
 /// Parses a number of seconds, which saturates if it is too large.
 fn parse_max_age(text: &[u8]) -> Option<i64> {
     let (sign, digits) = text.strip_prefix(b"-").map_or((1, text), |digits| (-1, digits));
@@ -201,11 +207,11 @@ impl<'a> Site<'a> {
         Self { host: host.unwrap_or_default(), path: url.path(), is_tls, imitates_go: false }
     }
 
-    /// Whether the site may set a cookie for `domain`: its own host, or a parent of that host.
+    /// Whether the site may set a cookie for `domain`: its own host, or a parent of that host
+    /// within the same site.
     fn may_set_domain(self, domain: &str) -> bool {
-        // There is no list of public suffixes here, but a top-level domain is always one.
         self.host.eq_ignore_ascii_case(domain)
-            || (domain.contains('.') && is_subdomain(self.host, domain))
+            || (is_subdomain(self.host, domain) && !is_public_suffix(domain))
     }
 
     /// The path of a cookie that names none: the directory of the request's path (section 5.1.4).

@@ -6,6 +6,22 @@ const SITE: Site<'static> =
     Site { host: "www.shop.test", path: "/app/login", is_tls: false, imitates_go: false };
 
 #[test]
+fn a_cookie_cannot_be_set_for_a_public_suffix() {
+    for (host, domain, is_accepted) in [
+        ("www.shop.co.uk", "shop.co.uk", true),
+        ("www.shop.co.uk", "CO.UK", false),
+        ("shop.azurewebsites.net", "azurewebsites.net", false),
+        ("www.shop.test", "test", false),
+        ("localhost", "localhost", true),
+    ] {
+        let cookie =
+            Cookie::parse(format!("a=b; Domain={domain}").as_bytes(), Site { host, ..SITE }, 0);
+
+        assert_eq!(cookie.is_some(), is_accepted, "{domain} from {host}");
+    }
+}
+
+#[test]
 fn dates_are_read_in_every_spelling() {
     for text in [
         "Sun, 06 Nov 1994 08:49:37 GMT",
