@@ -137,6 +137,7 @@ async fn probe(
     let http = HttpSettings::read(&plan.protocols).map_err(|error| invalid(error.to_string()))?;
     // `Protocols` is the engine's HTTP client, here without the rules that restrict a worker.
     let protocols = Protocols::of_client(&settings, &http, secrets);
+    protocols.dialer().use_environment();
 
     // With a fixed number of iterations, the duration is only a limit, so the test may be short.
     let mut loads = plan.workflows.iter().map(|workflow| &workflow.load);

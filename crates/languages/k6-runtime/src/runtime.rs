@@ -48,7 +48,6 @@ impl Runtime for K6Runtime {
             shares_iterations: is_scenario,
             keeps_removed_vus: is_scenario,
             has_external_vus: false,
-            uses_proxy_variables: true,
             keeps_local_address: true,
             records_own_samples: true,
             assigns_vus_round_robin: false,

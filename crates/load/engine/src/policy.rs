@@ -27,9 +27,8 @@ pub struct Policy {
     /// idle connections of every VU stay open until the load ends.
     pub keeps_removed_vus: bool,
     /// The VUs run in an external process, and send through a [`DeferredRequest`](crate::DeferredRequest).
+    /// That process also decides whether the proxy variables apply.
     pub has_external_vus: bool,
-    /// The proxy variables in the environment of the worker apply.
-    pub uses_proxy_variables: bool,
     /// Each VU sends from one of the test's local addresses, instead of using them all in turn.
     pub keeps_local_address: bool,
     /// The engine adds no samples of iterations, or of requests without a response.

@@ -446,7 +446,7 @@ fn new_protocols(
 ) -> Result<Protocols, PrepareError> {
     let owner = work.attempt.to_string();
     let dialer = Rc::new(Dialer::new(owner, &work.plan.net, &work.secrets, &core_state.targets));
-    if policy.uses_proxy_variables {
+    if !policy.has_external_vus {
         dialer.use_environment();
     }
     // No other core of the job has the same first VU.
