@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyperscale_model::Outcome;
-use hyperscale_plan::{NetSettings, ProxyKind, Secrets, Tls};
+use hyperscale_plan::{NetSettings, OriginPattern, ProxyKind, Secrets, Tls};
 use hyperscale_system::socket::{describe_error, destination};
 
 use crate::datagram::DatagramSocket;
@@ -244,6 +244,12 @@ impl Dialer {
         &self.settings.tls
     }
 
+    /// The only origins that get the test's default credentials.
+    #[must_use]
+    pub fn credential_origins(&self) -> &[OriginPattern] {
+        &self.settings.credential_origins
+    }
+
     /// Whether TLS certificate verification is skipped.
     #[must_use]
     pub const fn is_insecure(&self) -> bool {
@@ -451,17 +457,20 @@ impl Dialer {
         }
     }
 
-    /// Checks the test's own block list. Without `ip`, this works before the DNS lookup.
+    /// Checks the test's own block list, and the origins that an override has replaced. Without
+    /// `ip`, this works before the DNS lookup.
     fn check_blocked(&self, origin: &Origin, ip: Option<IpAddr>) -> Result<(), Failure> {
         let Origin { host, port, .. } = origin;
-        match self.settings.blocked.iter().find(|rule| rule.matches(host, ip, *port)) {
-            Some(rule) => {
-                let why =
-                    format!("{} is blocked by the test: {rule}", describe_target(host, ip, *port));
-                Err(Failure { kind: FailureKind::Blocked, ..Failure::new(Outcome::Connect, why) })
-            }
-            None => Ok(()),
-        }
+        let NetSettings { blocked, replaced, .. } = &self.settings;
+
+        let why = if let Some(rule) = blocked.iter().find(|rule| rule.matches(host, ip, *port)) {
+            format!("{} is blocked by the test: {rule}", describe_target(host, ip, *port))
+        } else if let Some(old) = replaced.iter().find(|old| old.is_served_at(host, *port)) {
+            format!("not sent: this run has replaced the target {old}, but a URL still leads there")
+        } else {
+            return Ok(());
+        };
+        Err(Failure { kind: FailureKind::Blocked, ..Failure::new(Outcome::Connect, why) })
     }
 
     /// Opens a UDP socket connected to the first address that has a route.

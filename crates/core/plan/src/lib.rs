@@ -64,6 +64,7 @@ mod mask;
 mod net;
 mod observe;
 mod omit;
+mod origin;
 pub mod packed_rows;
 mod pauses;
 mod phase;
@@ -113,6 +114,7 @@ pub use net::{
     Dns, DnsFamily, DnsSelect, HostCertificate, NetSettings, Proxy, ProxyKind, Tls, TlsVersion,
 };
 pub use observe::{Observe, ObserveError, PrometheusQueries, Scrape, ScrapeKind};
+pub use origin::OriginPattern;
 pub use pauses::Pauses;
 pub use phase::Phase;
 pub use planned_load::{Demand, LoadLevel, LoadSegment, PlannedLoad};

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::bandwidth::BandwidthLimits;
 use crate::omit::is_default;
+use crate::origin::OriginPattern;
 use crate::target::{Address, TargetRule};
 
 /// Network settings, which apply to every protocol.
@@ -31,6 +32,12 @@ pub struct NetSettings {
     /// Targets that requests must not reach.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub blocked: Vec<TargetRule>,
+    /// The origins that an override has replaced, and that must get no load.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replaced: Vec<OriginPattern>,
+    /// The only origins that get the test's default credentials.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub credential_origins: Vec<OriginPattern>,
     /// DNS settings.
     pub dns: Dns,
     /// The proxy for all TCP connections.
@@ -56,6 +63,8 @@ impl Default for NetSettings {
             resolve: BTreeMap::new(),
             renews_connections: false,
             blocked: Vec::new(),
+            replaced: Vec::new(),
+            credential_origins: Vec::new(),
             dns: Dns::default(),
             proxy: None,
             no_proxy: Vec::new(),

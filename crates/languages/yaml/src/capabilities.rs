@@ -17,6 +17,8 @@ use crate::keys::{keys_of, sections};
 pub(crate) const HEADER_REGEX: &str = "capture.header=regex";
 /// An entry of `resources` that starts with `!`.
 pub(crate) const EXCLUDED_RESOURCES: &str = "step.resources=exclude";
+/// Origins that get the default credentials, or that an override has replaced.
+pub(crate) const BOUND_ORIGINS: &str = "net.origins";
 
 /// Returns the keys, choices, functions, and protocols that this build can run.
 #[must_use]
@@ -35,6 +37,7 @@ pub fn supported_capabilities(protocols: Registry) -> Capabilities {
     supported.insert(Capabilities::CIPHER_SUITES);
     supported.insert(HEADER_REGEX);
     supported.insert(EXCLUDED_RESOURCES);
+    supported.insert(BOUND_ORIGINS);
 
     // Every build has the tables of all protocols, also of those whose code it lacks.
     for protocol in protocols.0.iter().filter(|protocol| protocol.unavailable_reason().is_some()) {

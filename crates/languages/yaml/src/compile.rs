@@ -28,6 +28,7 @@ mod chosen_file;
 mod chosen_name;
 mod condition;
 mod control_flow;
+mod credential_origins;
 mod data;
 mod default_pause;
 mod durations;
@@ -57,6 +58,7 @@ mod pause;
 mod proxy;
 mod publish;
 mod rendezvous;
+mod replaced_target;
 mod replay;
 mod request;
 mod retry;
@@ -75,6 +77,7 @@ mod template_file;
 mod think_time;
 mod threshold;
 mod unused;
+mod unused_overrides;
 mod urls;
 mod values;
 mod vars;
@@ -100,6 +103,7 @@ pub use interface::{
     CallerError, CompileOptions, Compiled, ReadFile, ReadScript, ScriptCode, no_scripts,
 };
 use secrets::MissingSecret;
+pub use unused_overrides::unsupported_override;
 
 use crate::consts::Consts;
 use crate::diagnostics::{Collector, Diagnostics, Draft, SourceText, Span};
@@ -175,8 +179,9 @@ fn compile_with(
         include::resolve(&mut root, options.name, next_source, options.read_file, &mut collector);
     sources.extend(includes.values().map(|file| SourceText::new(&file.name, &file.text)));
     // An environment or `--set` that adds an unread constant was probably meant to replace one of
-    // these. `warn_of_unread` reports that below.
+    // these. `refuse_unread` reports that below.
     let declared_vars = vars::names(&root);
+    let earlier_targets = replaced_target::earlier_targets(&root, options, &includes);
     let environment = environments::apply(&mut root, options.sets, &includes, &mut collector);
     // If an included file or the environment is missing, most other errors would only mislead.
     if collector.has_errors() {
@@ -187,7 +192,7 @@ fn compile_with(
     edits.add_thresholds(&mut root, &mut sources);
     // Includes and environments are already merged, so `--set` can no longer change those sections.
     environments::refuse_late_keys(&mut root, &mut collector);
-    vars::warn_of_unread(&root, &declared_vars, &includes, options, &mut collector);
+    vars::refuse_unread(&root, &declared_vars, &includes, options, &mut collector);
     // Remove unused definitions of included files, so that their secrets and data are not required.
     unused::drop_unused(&mut root, &includes, options);
     edits.remove_left_out(&mut root);
@@ -196,7 +201,7 @@ fn compile_with(
     let lifecycle = lifecycle::LifecycleEntries::of(&root, &mut collector);
     let mut compiler = Compiler::new(options, &includes, missing_secret, collector);
     let environment_name = environment.as_ref().map(|environment| environment.name.clone());
-    let mut plan = compiler.build_plan(&root, &lifecycle, text, environment);
+    let mut plan = compiler.build_plan(&root, &lifecycle, text, environment, &earlier_targets);
     let variables = read_variables.take();
     let record = invocation::record(&plan, &compiler.secrets, &sets, &variables, environment_name);
     plan.invocation = Some(record.into());
@@ -252,6 +257,9 @@ fn into_errors(collector: Collector, sources: &[SourceText<'_>]) -> Diagnostics 
 struct RequestDefaults<'n> {
     timeout: Duration,
     redirects: u32,
+    /// The nodes of those two values, if the test has them.
+    timeout_node: Option<&'n Node>,
+    redirects_node: Option<&'n Node>,
     sends_referer: bool,
     /// The client that requests imitate, such as `curl`.
     like: Option<&'n Node>,
@@ -277,7 +285,11 @@ struct Compiler<'n> {
     unset_env: Vec<String>,
     /// The base of relative URLs, without a trailing slash.
     target: Option<String>,
+    replaced_targets: replaced_target::ReplacedTargets,
     defaults: RequestDefaults<'n>,
+    /// The positions of the values in `defaults` that a step has inherited.
+    used_values: BTreeSet<Span>,
+    inheriting_steps: credential_origins::InheritingSteps,
     /// Tags of all metrics.
     file_tags: Tags,
     blocks: BTreeMap<&'n str, blocks::Block<'n>>,
@@ -354,7 +366,10 @@ impl<'n> Compiler<'n> {
             var_origins: BTreeMap::new(),
             unset_env: Vec::new(),
             target: None,
+            replaced_targets: replaced_target::ReplacedTargets::default(),
             defaults: RequestDefaults::default(),
+            used_values: BTreeSet::new(),
+            inheriting_steps: credential_origins::InheritingSteps::default(),
             file_tags: Tags::default(),
             blocks: BTreeMap::new(),
             used_blocks: BTreeSet::new(),

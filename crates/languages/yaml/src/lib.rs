@@ -47,6 +47,7 @@ pub use compile::script_bandwidth_warnings;
 pub use compile::{
     Adjustments, CallerError, CompileOptions, Compiled, FileRole, ReadFile, ReadScript, ScriptCode,
     ThresholdError, built_in_threshold, check, compile, compile_adjusted, file_role, no_scripts,
+    unsupported_override,
 };
 pub use diagnostics::{DIAGNOSTICS_MAX, Diagnostic, Diagnostics, Location, Paint, Severity};
 pub use hyperscale_expr::nearest;

@@ -161,12 +161,14 @@ impl Protocols {
     /// The context for preparing steps.
     #[must_use]
     pub fn context<'a>(
-        &self,
+        &'a self,
         protocols: Registry,
         blobs: &'a Files,
         plugins: &'a [PluginRule],
     ) -> Context<'a> {
-        Context { protocols, blobs, compression: self.http.settings.compression, plugins }
+        let compression = self.http.settings.compression;
+        let credential_origins = self.dialer().credential_origins();
+        Context { protocols, blobs, compression, plugins, credential_origins }
     }
 
     /// Whether each iteration of such a load has its own cookie jar.

@@ -8,6 +8,9 @@ use url::Url;
 
 use crate::http::render::rendered;
 
+/// The keys into which `auth` is compiled.
+pub(crate) const AUTH_KEYS: [&str; 3] = ["authorization", "aws", "oauth2"];
+
 /// The credentials in the keys of a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Credentials {
@@ -20,7 +23,7 @@ pub(crate) enum Credentials {
 }
 
 impl Credentials {
-    /// Reads the key `authorization`, `aws`, or `oauth2`, into which `auth` is compiled.
+    /// Reads one of the [`AUTH_KEYS`].
     pub(crate) fn from_keys(keys: &Keys<'_>) -> Result<Self, CredentialsError> {
         Ok(match (keys.text("authorization"), keys.0.get("aws")) {
             (Some(value), _) if value.contains(char::is_control) => {

@@ -57,7 +57,7 @@ impl Identity {
     }
 }
 
-fn is_identifying_header(name: &str) -> bool {
+pub(crate) fn is_identifying_header(name: &str) -> bool {
     IDENTIFYING_WORDS.iter().any(|word| name.contains(word))
         && !NEUTRAL_WORDS.iter().any(|word| name.contains(word))
 }

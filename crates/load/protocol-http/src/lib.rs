@@ -18,6 +18,7 @@
 //! of each call in an `Answer`, and leaves the rest to its caller.
 
 mod client;
+mod credential_scope;
 mod credentials;
 mod graphql_ws;
 mod grpc;
@@ -64,6 +65,10 @@ pub static GRAPHQL_WS: Registered = Registered::of::<graphql_ws::GraphqlWs>();
 pub static MCP: Registered = Registered::of::<mcp::Mcp>();
 
 pub use crate::client::{Protocols, Sessions};
+pub use crate::credential_scope::{
+    CREDENTIAL_ORIGINS_KEY, DEFAULT_AUTH_KEY, PrivateParts, is_credential_header, is_public_header,
+    web_origin,
+};
 pub use crate::grpc::schema::check_grpc_schema;
 pub use crate::http::auth::UrlAuth;
 pub use crate::http::cache::{Cache, CacheLookup};

@@ -5,7 +5,6 @@ use std::rc::Rc;
 use hyperscale_expr::{EvalError, Scope};
 use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
-use hyperscale_plan::Secrets;
 use hyperscale_protocol::{Answer, AnyCall, Context, KeptResponse, without_passwords};
 
 use crate::client::{Protocols, Sessions};
@@ -72,9 +71,8 @@ impl PreparedCall {
         }
         let location = values(&response.head, "location").find_map(Redirect::location)?;
 
-        // All variables of a script count as secrets. As in k6, headers that contain them still
-        // follow the redirect, so no secrets are passed here.
-        let next = request.redirected(status, &location, &Secrets::default());
+        // A script has no default credentials, and so no origins that it trusts with them.
+        let next = request.redirected(status, &location, &[]);
         Some(next.map(|next| Self::Http(next.with_referer(request))))
     }
 

@@ -1,5 +1,6 @@
 //! Validates the calls of a plan, and prepares them for their protocols.
 
+mod default_auth;
 mod templated;
 
 use hyperscale_expr::{EvalError, Scope};
@@ -170,6 +171,7 @@ mod tests {
             blobs,
             compression: false,
             plugins: &[],
+            credential_origins: &[],
         };
         let forged = HttpCall { method: "QUIT\r\nGET".to_owned(), ..HttpCall::default() };
 

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use hyperscale_expr::EvalError;
 use hyperscale_model::BlobHash;
+use hyperscale_plan::OriginPattern;
 
 use crate::registry::Registry;
 
@@ -19,6 +20,8 @@ pub struct Context<'a> {
     pub compression: bool,
     /// The plug-ins that are allowed on this worker.
     pub plugins: &'a [PluginRule],
+    /// The only origins that get the test's default credentials.
+    pub credential_origins: &'a [OriginPattern],
 }
 
 /// An entry in the operator's allowlist of plug-ins: a SHA-256, or `all`.

@@ -32,6 +32,8 @@ pub struct KeptResponse {
     pub url: String,
     /// The `set-cookie` headers of the redirects that led to it.
     pub earlier_cookies: Vec<String>,
+    /// Whether those redirects ended at another origin than that of the request.
+    pub has_left_origin: bool,
     /// The parser for the body, if it is an event stream.
     pub events: Option<Rc<RefCell<Events>>>,
     /// Forwards the events of the body to a script. Applies to all requests until it is removed.
@@ -181,6 +183,7 @@ impl KeptResponse {
         self.free_large();
         self.head.clear();
         self.earlier_cookies.clear();
+        self.has_left_origin = false;
         self.body.clear();
         self.size = 0;
         self.is_dropped = false;

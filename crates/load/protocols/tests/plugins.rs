@@ -13,6 +13,7 @@ fn a_script_runs_only_plug_ins_that_the_worker_allows() {
     let blobs = [(program, bytes::Bytes::from("#!/bin/sh"))].into();
     let call = |keys: Value, named: &[(&str, Vec<(&str, BlobHash)>)], allowed: BlobHash| {
         let context = Context {
+            credential_origins: &[],
             protocols: ALL,
             blobs: &blobs,
             compression: false,
@@ -33,7 +34,13 @@ fn a_call_runs_no_program_but_those_it_was_allowed_for() {
     let [allowed, other] = [1, 2].map(|byte| BlobHash([byte; 32]));
     let blobs = [allowed, other].map(|hash| (hash, bytes::Bytes::from("#!/bin/sh"))).into();
     let plugins = &[PluginRule::One(allowed)];
-    let context = Context { protocols: ALL, blobs: &blobs, compression: false, plugins };
+    let context = Context {
+        protocols: ALL,
+        blobs: &blobs,
+        compression: false,
+        plugins,
+        credential_origins: &[],
+    };
     let is_ready = |files: &[BlobHash], run: BlobHash| {
         let keys = serde_json::json!({ "run": [["program", run.to_string()]] });
         let (protocol, keys) = ("plugin".to_owned(), JsonTemplate::Constant(keys.to_string()));

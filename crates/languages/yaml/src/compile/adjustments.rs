@@ -74,6 +74,7 @@ fn compile_selection(
         items: vec![diagnostic(Severity::Error, error.to_string())],
         more: 0,
     })?;
+    refuse_overrides_of_omitted(options.sets, &selection)?;
     // Data files can be large, and are about to be read again.
     drop(whole.blobs);
 
@@ -101,6 +102,19 @@ fn compile_selection(
         }
     }
     Ok(selected)
+}
+
+/// Refuses an override of a workflow that does not run.
+fn refuse_overrides_of_omitted(
+    sets: &[(String, String)],
+    selection: &Selection,
+) -> Result<(), Diagnostics> {
+    let paths = sets.iter().filter_map(|(path, _)| path.strip_prefix("workflows."));
+    let mut names = paths.filter_map(|path| path.split('.').next());
+    let Some(name) = names.find(|name| !selection.contains(name)) else { return Ok(()) };
+
+    let message = format!("--set workflows.{name} has no effect: --workflow leaves out `{name}`");
+    Err(Diagnostics { items: vec![diagnostic(Severity::Error, message)], more: 0 })
 }
 
 /// Says why a threshold of the `whole` test does not apply to a selection, if it does not.

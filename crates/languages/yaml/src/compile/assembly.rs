@@ -31,6 +31,7 @@ impl<'n> Compiler<'n> {
         lifecycle: &'n LifecycleEntries,
         text: &str,
         environment: Option<ChosenEnvironment>,
+        earlier_targets: &[String],
     ) -> Plan {
         let file = Fields::of(root);
         let mut plan = empty_plan();
@@ -46,6 +47,7 @@ impl<'n> Compiler<'n> {
 
         // Steps refer to these sections, so they are read before the workflows.
         self.read_target(file);
+        self.note_replaced_targets(earlier_targets);
         self.read_secrets(file);
         self.http_settings(file).write(&mut plan.protocols);
         plan.net = self.net_settings(file);
@@ -61,7 +63,10 @@ impl<'n> Compiler<'n> {
         // With a `setup` or a `teardown`, the policies make the test fail if all other requests
         // fail.
         plan.stated_policies = Some(lifecycle.policies());
-        self.warn_of_unused_blocks(file);
+        plan.net.credential_origins = self.credential_origins(file);
+        plan.net.replaced = self.finish_replaced_targets(file);
+        self.refuse_unused_defaults(file);
+        self.report_unused_blocks(file);
         self.read_outputs(file);
         // `needs` lists the features that a worker must support, including functions in
         // expressions.

@@ -37,7 +37,7 @@ impl<'n> Compiler<'n> {
     ) -> Option<Auth> {
         let sets_header = has_own_header(step, "authorization");
         let inherited = if sets_header { None } else { self.default_auth() };
-        let node = step.get("auth").or(inherited)?;
+        let node = self.own_or_default(step.get("auth"), inherited)?;
 
         if is_turned_off(node) {
             if !sets_header {
@@ -151,9 +151,11 @@ impl<'n> Compiler<'n> {
             (Some((key, node)), None) => protocol_entry(&self.auth(node, context)?, spec)
                 .map_err(|error| Draft::error(key.span, error.to_string())),
             // Defaults that this protocol cannot use cause only a warning, and are not sent.
-            (None, None) => self
-                .inherited_protocol_auth(self.default_auth()?, spec, context)
-                .map_err(|reason| unsent_default_warning(url_key.span, &reason)),
+            (None, None) => {
+                let node = self.own_or_default(None, self.default_auth())?;
+                self.inherited_protocol_auth(node, spec, context)
+                    .map_err(|reason| unsent_default_warning(url_key.span, &reason))
+            }
         };
         self.ok_or_report(entry.map_err(|draft| draft.link("credentials")))
     }

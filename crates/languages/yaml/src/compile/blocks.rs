@@ -165,12 +165,14 @@ impl<'n> Compiler<'n> {
     }
 
     /// The blocks of included files are exempt, because other tests may use them.
-    pub(super) fn warn_of_unused_blocks(&mut self, file: Fields<'n>) {
-        for (name, key, _) in file.below("blocks").iter() {
-            if !self.used_blocks.contains(name) && !self.includes.contains_key(&key.span.source) {
-                self.collector.push(
-                    Draft::warning(key.span, format!("the block `{name}` is never used"))
-                        .link("steps"),
+    pub(super) fn report_unused_blocks(&mut self, file: Fields<'n>) {
+        for (name, key, value) in file.below("blocks").iter() {
+            if !self.used_blocks.contains(name) {
+                self.report_unused(
+                    key,
+                    value,
+                    format!("the block `{name}` is never used"),
+                    "steps",
                 );
             }
         }

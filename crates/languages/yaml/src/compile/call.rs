@@ -5,14 +5,15 @@
 
 use std::sync::Arc;
 
-use hyperscale_plan::expr::{Expr, Piece, Value};
+use hyperscale_plan::expr::{Expr, Piece, Template, Value};
 use hyperscale_plan::limits::is_name;
 use hyperscale_plan::{Call, JsonTemplate, RequestStep, StepIndex};
 use hyperscale_protocol::spec::{Kind, Section, Spec};
 use hyperscale_protocol::{Files, Registered, masked_key_value};
-use hyperscale_protocol_http::FileChoice;
+use hyperscale_protocol_http::{DEFAULT_AUTH_KEY, FileChoice};
 
 use super::Compiler;
+use super::credential_origins::origin_of_template;
 use super::expressions::fill_placeholders;
 use super::fields::{Fields, items, items_or_one, literal_text};
 use super::step_context::{StepContext, WrittenStep};
@@ -61,6 +62,9 @@ impl<'n> Compiler<'n> {
         // inherit credentials that need the token which it is about to capture.
         if let Some(auth) = self.protocol_auth(spec, step, context) {
             keys.values.push(auth);
+            if !step.fields.has("auth") {
+                self.mark_default_auth(spec, step, &mut keys);
+            }
             object = JsonTemplate::Object(keys.values);
         }
         let captures = self.captures(step.fields.below("capture"));
@@ -74,6 +78,34 @@ impl<'n> Compiler<'n> {
         // The protocol's own metrics join the custom ones, so that thresholds can name them.
         self.register_protocol_metrics(&call);
         Some(RequestStep { step: index, call, checks, captures, timeout, retry })
+    }
+
+    /// Tells workers that the credentials of a call are inherited, and so not for every origin.
+    fn mark_default_auth(&mut self, spec: &Spec, step: WrittenStep<'n>, keys: &mut CallKeys) {
+        let url = spec.auth.and_then(|auth| value_of_key(&keys.values, auth.url));
+        let origin = url.and_then(url_template).as_ref().and_then(origin_of_template);
+        self.inheriting_steps.add(step.key.span, origin);
+
+        keys.values.push((DEFAULT_AUTH_KEY.to_owned(), JsonTemplate::Constant("true".to_owned())));
+    }
+
+    /// Resolves a URL that begins with `/` against the target, and moves one that repeats a replaced
+    /// target.
+    fn resolve_url(&mut self, value: &mut JsonTemplate, scheme: &str, node: &Node) {
+        let Some(mut url) = url_template(value) else { return };
+        match (url.0.first_mut(), &self.target) {
+            (Some(Piece::Text(path)), Some(target)) if path.starts_with('/') => {
+                // The target's scheme is `http` or `https`, so this keeps the `s`.
+                path.insert_str(0, &format!("{scheme}{}", target.trim_start_matches("http")));
+                self.replaced_targets.is_new_one_used = true;
+            }
+            _ => self.follow_target(&mut url, node.span),
+        }
+
+        *value = match url.as_literal() {
+            Some(text) => JsonTemplate::Constant(serde_json::Value::from(text).to_string()),
+            None => JsonTemplate::Text(url),
+        };
     }
 
     /// Compiles each key for the kind of value that the protocol declares in `section`.
@@ -91,10 +123,8 @@ impl<'n> Compiler<'n> {
             } else {
                 self.key_value(kind, node)?
             };
-            if let Kind::Url(scheme) = kind
-                && let Some(target) = &self.target
-            {
-                prepend_target(&mut value, scheme, target);
+            if let Kind::Url(scheme) = kind {
+                self.resolve_url(&mut value, scheme, node);
             }
             keys.values.push((name.to_owned(), value));
         }
@@ -353,20 +383,14 @@ fn file_in_url(values: &[(String, JsonTemplate)], parameters: &[&str]) -> Option
     is_file.then(|| path.into_owned())
 }
 
-/// Resolves a URL that begins with `/` against the target.
-fn prepend_target(url: &mut JsonTemplate, scheme: &str, target: &str) {
-    // The target's scheme is `http` or `https`, so this keeps the `s`.
-    let base = format!("{scheme}{}", target.trim_start_matches("http"));
-    match url {
-        JsonTemplate::Constant(json) if json.starts_with("\"/") => json.insert_str(1, &base),
-        JsonTemplate::Text(template) => {
-            if let Some(Piece::Text(text)) = template.0.first_mut()
-                && text.starts_with('/')
-            {
-                text.insert_str(0, &base);
-            }
+/// Returns the value of a key as a template, if it is a string.
+fn url_template(value: &JsonTemplate) -> Option<Template> {
+    match value {
+        JsonTemplate::Constant(json) => {
+            Some(Template::literal(&serde_json::from_str::<String>(json).ok()?))
         }
-        _ => {}
+        JsonTemplate::Text(template) => Some(template.clone()),
+        _ => None,
     }
 }
 

@@ -94,7 +94,12 @@ fn check_header(name: &str, span: Span, value: &Node, earlier: &Headers) -> Resu
 
 /// Whether a step sets a header itself, as opposed to inheriting it from `defaults`.
 pub(super) fn has_own_header(step: Fields<'_>, header: &str) -> bool {
-    step.below("headers").names().any(|name| name.eq_ignore_ascii_case(header))
+    header_node(step.below("headers"), header).is_some()
+}
+
+/// Returns the value of a header in a mapping of headers.
+pub(super) fn header_node<'n>(headers: Fields<'n>, header: &str) -> Option<&'n Node> {
+    headers.iter().find(|(name, ..)| name.eq_ignore_ascii_case(header)).map(|(.., value)| value)
 }
 
 fn has_header(headers: &Headers, header: &str) -> bool {

@@ -34,8 +34,18 @@ pub(super) fn apply(root: &mut Node, sets: &[(String, String)], collector: &mut 
     }
 }
 
+/// Whether any part of a value comes from one of these overrides.
+pub(super) fn has_override(node: &Node, sets: &[(String, String)]) -> bool {
+    (1..=sets.len()).contains(&usize::from(node.span.source))
+        || match &node.kind {
+            Kind::Scalar(_) => false,
+            Kind::List(items) => items.iter().any(|item| has_override(item, sets)),
+            Kind::Map(entries) => entries.iter().any(|(_, value)| has_override(value, sets)),
+        }
+}
+
 /// Parses the value of an override. Its spans point into the text `path=value`.
-fn parse_value(source: u16, path: &str, value: &str) -> Result<Node, Vec<Draft>> {
+pub(super) fn parse_value(source: u16, path: &str, value: &str) -> Result<Node, Vec<Draft>> {
     let offset = path.len() + "=".len();
     let start = to_u32(offset);
     if value.trim().is_empty() {
@@ -71,6 +81,7 @@ fn node_at_path<'n>(root: &'n mut Node, source: u16, path: &str) -> Result<&'n m
 
     let mut node = root;
     let mut start = 0;
+    let mut parent_name = "";
     for segment in path.split('.') {
         let span = Span { source, start: to_u32(start), end: to_u32(start + segment.len().max(1)) };
         if segment.is_empty() {
@@ -78,7 +89,13 @@ fn node_at_path<'n>(root: &'n mut Node, source: u16, path: &str) -> Result<&'n m
                 "write a path as `workflows.browse.load.max_vus`; list items are numbered from 0";
             return Err(Draft::error(span, "the path contains an empty name").note(note));
         }
-        node = child_node(node, segment, span)?;
+        // Header names ignore case, so the override must find the file's spelling.
+        let headers = if parent_name == "headers" { Fields::of(node) } else { Fields::EMPTY };
+        let header = headers.names().find(|name| name.eq_ignore_ascii_case(segment));
+        let name = header.unwrap_or(segment).to_owned();
+
+        node = child_node(node, &name, span)?;
+        parent_name = segment;
         start += segment.len() + ".".len();
     }
     Ok(node)

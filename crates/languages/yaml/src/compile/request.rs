@@ -11,6 +11,7 @@ use hyperscale_protocol_http::{
 };
 
 use super::Compiler;
+use super::credential_origins::origin_of_template;
 use super::expressions::fill_placeholders;
 use super::fields::Fields;
 use super::graphql::operation_name;
@@ -45,7 +46,8 @@ impl<'n> Compiler<'n> {
         // The index identifies the step's name, under which its metrics are recorded.
         let index = self.register_step(default_name, step.key, fields, context);
         let timeout = self.request_timeout(fields, context);
-        let redirects = self.read_integer(fields.get("redirects"), 0, REDIRECTS_MAX);
+        let redirects = self.own_or_default(fields.get("redirects"), self.defaults.redirects_node);
+        let redirects = self.read_integer(redirects, 0, REDIRECTS_MAX);
 
         // The headers, the credentials, and the timeout include what the step inherits from
         // `defaults`.
@@ -54,6 +56,7 @@ impl<'n> Compiler<'n> {
         let body = self.body(fields, &mut headers).unwrap_or_default();
         add_content_type(&mut headers, &body, fields);
         let auth = self.request_auth(fields, &mut headers, context);
+        let private = self.private_parts(fields, &headers, auth.is_some());
 
         // A step without an index has an error, so any index will do to validate its checks.
         let index_for_checks = index.unwrap_or(StepIndex(0));
@@ -71,6 +74,10 @@ impl<'n> Compiler<'n> {
         let events = self.event_limit(fields);
 
         let url = line.url?;
+        if private.as_ref().is_some_and(|parts| parts.has_defaults()) {
+            self.inheriting_steps.add(line.url_node.span, origin_of_template(&url));
+        }
+
         // `to_call` converts the request to the form in which a plan stores calls of all protocols.
         let call = HttpCall {
             // A method with placeholders goes into `method_from`, which takes precedence.
@@ -83,6 +90,7 @@ impl<'n> Compiler<'n> {
             query,
             body,
             auth,
+            private,
             redirects: redirects.unwrap_or(self.defaults.redirects),
             events,
             page: line.form.map(FromPage::Form),
@@ -167,7 +175,8 @@ impl<'n> Compiler<'n> {
     /// the current page.
     fn request_options(&mut self, fields: Fields<'n>) -> RequestOptions {
         // Clients differ in their rules for redirects and for the values in requests.
-        let like = match self.read_choice(fields.get("like").or(self.defaults.like)).as_deref() {
+        let like = self.own_or_default(fields.get("like"), self.defaults.like);
+        let like = match self.read_choice(like).as_deref() {
             Some("jmeter") => ClientRules::Jmeter,
             Some("postman") => ClientRules::Postman,
             Some("curl") => ClientRules::Curl,

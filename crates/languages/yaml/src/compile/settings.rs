@@ -11,6 +11,7 @@ use hyperscale_protocol_http::{
 
 use super::Compiler;
 use super::fields::Fields;
+use super::headers::header_node;
 use crate::consts::{Consts, expected};
 use crate::diagnostics::Draft;
 use crate::yaml::Node;
@@ -34,7 +35,14 @@ impl<'n> Compiler<'n> {
             self.read(fields.below("http").get("referer"), Consts::bool) == Some(true);
         self.defaults.like = fields.below("http").get("like");
         self.defaults.headers = fields.get("headers");
-        self.defaults.auth = fields.get("auth");
+        self.defaults.timeout_node = fields.get("timeout");
+        self.defaults.redirects_node = redirects;
+
+        // `auth` wins over a header, unless only the header comes from the command line.
+        let header = header_node(fields.below("headers"), "authorization");
+        let has_new_header = header.is_some_and(|node| self.is_overridden(node));
+        self.defaults.auth =
+            fields.get("auth").filter(|auth| !has_new_header || self.is_overridden(auth));
     }
 
     /// Reads the settings in `defaults.http` that apply to the whole test. A step can still bypass
@@ -128,8 +136,10 @@ impl<'n> Compiler<'n> {
             proxy: net.get("proxy").and_then(|node| self.proxy(node)),
             no_proxy: self.proxy_exceptions(net.get("no_proxy")),
             tls: self.tls(tls),
-            // The limits are read later, because they depend on the workflows.
+            // These are set later, because they depend on the workflows.
             bandwidth: None,
+            replaced: Vec::new(),
+            credential_origins: Vec::new(),
             // Test files have no keys to close connections after each iteration, or to block
             // targets.
             renews_connections: false,

@@ -134,6 +134,7 @@ impl<'n> Compiler<'n> {
         step: Fields<'n>,
         context: &mut StepContext<'n>,
     ) -> Duration {
+        self.own_or_default(step.get("timeout"), self.defaults.timeout_node);
         let written = self.read(step.get("timeout"), Consts::positive_duration);
         let timeout = written.unwrap_or(self.defaults.timeout);
         context.longest_timeout = context.longest_timeout.max(timeout);

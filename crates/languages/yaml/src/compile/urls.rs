@@ -97,6 +97,7 @@ impl Compiler<'_> {
         let mut url = self.ok_or_report(url.map_err(|error| expr_error(node, error)))?;
 
         self.ok_or_report(refuse_foreign_placeholder(&url, node.span))?;
+        self.note_use_of_target(&mut url, node.span);
         if let Err(draft) = self.resolve_first_piece(&mut url, node.span) {
             self.collector.push_once(draft.link("steps"));
             return None;
@@ -114,6 +115,22 @@ impl Compiler<'_> {
             }
         }
         Some(url)
+    }
+
+    /// Records whether a URL goes to the target, and makes it do so if it repeats a replaced one.
+    fn note_use_of_target(&mut self, url: &mut Template, span: Span) {
+        let is_relative = match url.0.first() {
+            Some(Piece::Text(start)) => start.starts_with('/'),
+            // A link in a response says nothing about where the test's load begins.
+            Some(Piece::Placeholder(expr)) => matches!(self.value_origin(expr), ValueOrigin::Test),
+            None => false,
+        };
+
+        if is_relative {
+            self.replaced_targets.is_new_one_used = true;
+        } else {
+            self.follow_target(url, span);
+        }
     }
 
     /// Validates the text before the first placeholder, and makes it absolute if it is a path.

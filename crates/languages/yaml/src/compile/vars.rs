@@ -10,6 +10,7 @@ use super::Compiler;
 use super::fields::Fields;
 use super::include::Includes;
 use super::interface::CompileOptions;
+use super::overrides::has_override;
 use super::template_file::template_expressions;
 use crate::consts::Consts;
 use crate::diagnostics::{Collector, Draft};
@@ -34,9 +35,9 @@ pub(super) fn names(root: &Node) -> BTreeSet<String> {
     Fields::of(root).below("vars").iter().map(|(name, ..)| name.to_owned()).collect()
 }
 
-/// Warns of the constants that an environment or an override has added to those `declared`, and
-/// that nothing reads: they were meant to replace one.
-pub(super) fn warn_of_unread(
+/// Refuses the constants that nothing reads, if an override has set them, or if an environment has
+/// added them to those `declared`: they were meant to replace one.
+pub(super) fn refuse_unread(
     root: &Node,
     declared: &BTreeSet<String>,
     includes: &Includes,
@@ -46,15 +47,20 @@ pub(super) fn warn_of_unread(
     let Some(in_templates) = template_expressions(root, includes, options) else { return };
     let mut read: Vec<&str> = mentioned(&in_templates).collect();
     collect_mentioned(root, &mut read);
-    let known: BTreeSet<&str> = declared.iter().map(String::as_str).chain(read).collect();
+    let read: BTreeSet<&str> = read.into_iter().collect();
 
-    let vars = Fields::of(root).below("vars").iter();
-    for (name, key, _) in vars.filter(|(name, ..)| !known.contains(name)) {
-        let draft = Draft::warning(key.span, format!("nothing reads `vars.{name}`"));
-        match nearest(name, known.iter().copied()) {
+    for (name, key, value) in Fields::of(root).below("vars").iter() {
+        let is_overridden = has_override(value, options.sets);
+        if read.contains(name) || (declared.contains(name) && !is_overridden) {
+            continue;
+        }
+
+        let draft = Draft::error(key.span, format!("nothing reads `vars.{name}`"));
+        let known = declared.iter().map(String::as_str).chain(read.iter().copied());
+        match nearest(name, known.filter(|known| *known != name)) {
             Some(near) => collector.push(draft.note(Note::did_you_mean(near))),
             // Other tests may read it.
-            None if includes.contains_key(&key.span.source) => {}
+            None if includes.contains_key(&key.span.source) && !is_overridden => {}
             None => collector.push(draft),
         }
     }

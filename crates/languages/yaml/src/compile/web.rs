@@ -106,12 +106,13 @@ impl<'n> Compiler<'n> {
 
     /// Builds the call that loads the resources, with the headers and credentials of their page.
     fn resources_call(&self, page: &Call, hosts: Vec<String>) -> Option<Call> {
-        let HttpCall { headers, auth, options, .. } = HttpCall::read(page).ok()??;
+        let HttpCall { headers, auth, private, options, .. } = HttpCall::read(page).ok()??;
         let call = HttpCall {
             method: "GET".to_owned(),
             page: Some(FromPage::Resources(hosts)),
             headers,
             auth,
+            private,
             redirects: self.defaults.redirects,
             options: RequestOptions { cache: None, ..options },
             ..HttpCall::default()

@@ -165,7 +165,13 @@ pub(super) static DEFAULTS: Section = Section {
             "auth",
             sub("auth"),
             "",
-            "Sets the credentials for all HTTP requests, and for the protocols that run over HTTP",
+            "Sets the credentials for all requests to the target, over HTTP and the protocols on top of it",
+        ),
+        key(
+            "send_credentials_to",
+            OneOf(&[Text, List(&Text)]),
+            "only the origin of `target`",
+            "Lists [further origins](requests.md#where-credentials-go) that get `auth` and the private headers of `defaults`, such as `https://files.example.com` or `https://*.example.com`",
         ),
         key(
             "http",

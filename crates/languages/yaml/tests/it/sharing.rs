@@ -204,16 +204,16 @@ environments:
 }
 
 #[test]
-fn a_constant_that_is_set_and_never_read_is_a_warning() {
+fn a_constant_that_is_set_and_never_read_is_refused() {
     let test = format!(
         "vars: {{ region: eu, spare: 1 }}\nenvironments: {{ a: {{ vars: {{ regoin: us, spare: 2, own: 3 }} }} }}\nlabels: {{ l: '${{vars.own}}' }}{WORKFLOWS}"
     );
 
-    let warnings = compiled(&[("t.yaml", &test)], &[("environment", "a"), ("vars.other", "1")])
-        .unwrap()
-        .warnings;
+    let errors = compiled(&[("t.yaml", &test)], &[("environment", "a"), ("vars.other", "1")])
+        .unwrap_err()
+        .items;
 
-    let lines: Vec<_> = warnings.iter().map(|warning| (&*warning.message, warning.fix())).collect();
+    let lines: Vec<_> = errors.iter().map(|error| (&*error.message, error.fix())).collect();
     assert_eq!(
         lines,
         [("nothing reads `vars.regoin`", Some("region")), ("nothing reads `vars.other`", None)]

@@ -4,12 +4,14 @@ mod keys;
 mod syntax;
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use hyperscale_model::BlobHash;
 use hyperscale_plan::expr::Template;
 use hyperscale_plan::{JsonTemplate, StepIndex};
 use hyperscale_protocol::sse::EventLimit;
 
+use crate::credential_scope::PrivateParts;
 pub use crate::http::call::keys::HttpCallError;
 pub use crate::http::call::syntax::{is_close, is_connection_header, is_header_name, is_method};
 use crate::http::options::RequestOptions;
@@ -40,6 +42,8 @@ pub struct HttpCall {
     pub body: Body,
     /// Credentials.
     pub auth: Option<Auth>,
+    /// The parts that not every origin may get, if there are any.
+    pub private: Option<Rc<PrivateParts>>,
     /// Maximum number of redirects.
     pub redirects: u32,
     /// Set if the response is a stream of server-sent events.

@@ -4,10 +4,12 @@ use hyperscale_expr::{BodyError, Document, EvalError, Scope};
 use hyperscale_metrics::matches_pattern;
 use hyperscale_net::clock;
 use hyperscale_plan::Call;
-use hyperscale_plan::expr::{Expr, Template, Var};
+use hyperscale_plan::expr::Template;
 use hyperscale_protocol::{Context, KeptResponse, Reservation, whole_body};
 use url::{Position, Url};
 
+use crate::credential_scope::{self, Destination, Provenance, may_send};
+use crate::http::address::origin_of;
 use crate::http::cache::Cache;
 use crate::http::call::{Body, FromPage, HttpCall, PartContent, Submit};
 use crate::http::form::fill_in;
@@ -74,6 +76,8 @@ impl PageCall {
 #[derive(Debug)]
 pub struct Page {
     url: Url,
+    /// Whether a redirect has led to another origin than the step chose.
+    has_left_origin: bool,
     /// The HTML. An error is reported only if a later step uses the page.
     text: Result<String, PageError>,
     /// Charges the HTML to the worker's memory budget for as long as the page is kept.
@@ -104,14 +108,19 @@ impl Page {
         if !memory.resize(text.as_ref().map_or(0, String::len)) {
             text = Err(PageError::OutOfMemory);
         }
-        Some(Self { url, text, _memory: memory })
+        Some(Self { url, has_left_origin: kept.has_left_origin, text, _memory: memory })
     }
 
     /// Like [`Self::of`], for a page whose forms and resources are not needed.
     #[must_use]
     pub fn without_html(kept: &KeptResponse) -> Option<Self> {
         let url = url_of_html(kept)?;
-        Some(Self { url, text: Err(PageError::NotKept), _memory: Reservation::default() })
+        Some(Self {
+            url,
+            has_left_origin: kept.has_left_origin,
+            text: Err(PageError::NotKept),
+            _memory: Reservation::default(),
+        })
     }
 
     /// Returns a copy of a request with this page as its `referer`, or `None` if the request is to
@@ -133,21 +142,11 @@ impl Page {
         base_href.and_then(|base| self.url.join(base).ok()).unwrap_or_else(|| self.url.clone())
     }
 
-    /// Builds a request from this page to `target`, with the step's headers and options but without
-    /// its body and content type. Another origin gets neither the step's `auth` nor headers with
-    /// secrets, but still gets the step's query parameters.
-    fn request(&self, step: &HttpCall, mut target: Url, is_post: bool) -> HttpCall {
-        let mut call = HttpCall { body: Body::Empty, ..step.clone() };
-        let is_same_origin = target.origin() == self.url.origin();
-        if !is_same_origin {
-            call.auth = None;
-        }
-        call.headers.retain(|(name, value)| {
-            let name = name.to_ascii_lowercase();
-            let is_private =
-                has_secret(value) || ["authorization", "cookie", "host"].contains(&&*name);
-            name != "content-type" && (is_same_origin || !is_private)
-        });
+    /// Builds a request from this page to `target`, with the headers, query parameters, and options
+    /// of a step, but without its body and content type.
+    fn request(&self, mut call: HttpCall, mut target: Url, is_post: bool) -> HttpCall {
+        call.body = Body::Empty;
+        call.headers.retain(|(name, _)| !name.eq_ignore_ascii_case("content-type"));
 
         if let Some(referer) = page_referer(&self.url, &target) {
             add_default_header(&mut call, "referer", &referer);
@@ -187,7 +186,9 @@ impl Page {
             // The fields of a GET form replace the query of its action.
             target.set_query(None);
         }
-        let mut call = self.request(step, target, form.is_post);
+        let is_diverted = target.origin() != self.url.origin();
+        let mut call =
+            self.request(without_own_credentials(step, &target, is_diverted), target, form.is_post);
         // The HTML parser sets `is_multipart` only for POST forms.
         if form.is_multipart {
             call.body = Body::Multipart(parts);
@@ -228,7 +229,13 @@ impl Page {
                 return Err(EvalError(format!("the page has more than {RESOURCES_MAX} resources")));
             }
         }
-        Ok(urls.into_iter().map(|url| self.request(step, url, false)).collect())
+
+        // The step has chosen its credentials for the URL of the page, before any redirect.
+        let request = |url: Url| {
+            let is_diverted = self.has_left_origin || url.origin() != self.url.origin();
+            self.request(without_own_credentials(step, &url, is_diverted), url, false)
+        };
+        Ok(urls.into_iter().map(request).collect())
     }
 }
 
@@ -241,11 +248,20 @@ fn url_of_html(kept: &KeptResponse) -> Option<Url> {
     Url::parse(&kept.url).ok()
 }
 
-fn has_secret(template: &Template) -> bool {
-    fn reads_secret(expr: &Expr) -> bool {
-        matches!(expr, Expr::Var(Var::Secret(_))) || expr.children().into_iter().any(reads_secret)
-    }
-    template.placeholders().any(reads_secret)
+/// Copies a step for a request to `target`, without those of its own credentials that may not go
+/// there. Default credentials are checked later, like those of any request.
+fn without_own_credentials(step: &HttpCall, target: &Url, is_diverted: bool) -> HttpCall {
+    let mut call = step.clone();
+    // A URL without an origin is reported when the request is rendered.
+    let Ok(origin) = origin_of(target) else { return call };
+
+    let provenance = Provenance::Step(step.private.as_deref());
+    let destination = Destination { origin: &origin, is_diverted, trusted: &[] };
+    let is_kept = |scope| scope == credential_scope::Scope::Test || may_send(scope, destination);
+
+    call.headers.retain(|(name, _)| is_kept(provenance.scope_of_header(name)));
+    call.auth.take_if(|_| !is_kept(provenance.scope_of_auth()));
+    call
 }
 
 fn has_header(call: &HttpCall, name: &str) -> bool {

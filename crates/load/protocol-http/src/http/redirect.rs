@@ -1,9 +1,12 @@
 //! Redirects (RFC 9110, section 15.4).
 
-use hyperscale_plan::Secrets;
+use hyperscale_net::Origin;
+use hyperscale_plan::OriginPattern;
 use percent_encoding::{AsciiSet, percent_encode};
 use url::Url;
 
+use crate::credential_scope::{Destination, Provenance, may_send};
+use crate::http::address::origin_of;
 use crate::http::options::ClientRules;
 use crate::request_error::RequestError;
 
@@ -12,6 +15,7 @@ use crate::request_error::RequestError;
 pub struct Redirect {
     /// The URL that it leads to.
     pub url: Url,
+    pub(crate) origin: Origin,
     becomes_get: bool,
     drops_body: bool,
     /// Whether `content-*` headers are dropped.
@@ -50,9 +54,7 @@ impl Redirect {
         let url = from
             .join(location)
             .map_err(|cause| RequestError::InvalidUrl { url: location.into(), cause })?;
-        if !matches!(url.scheme(), "http" | "https") {
-            return Err(RequestError::UnsupportedScheme(url.scheme().into()));
-        }
+        let origin = origin_of(&url)?;
 
         // These are the rules of browsers (the Fetch standard).
         let becomes_get = match status {
@@ -63,6 +65,7 @@ impl Redirect {
         let leaves_origin = url.origin() != from.origin();
         Ok(Self {
             url,
+            origin,
             becomes_get,
             drops_body: becomes_get,
             drops_content_headers: becomes_get,
@@ -106,21 +109,29 @@ impl Redirect {
         !self.drops_body
     }
 
-    /// Whether a header is sent again: credentials and `host` are for one origin only.
+    /// Whether a header is sent again, if nothing is known of its value. Another origin gets only
+    /// the standard headers that are no credentials.
     #[must_use]
     pub fn keeps_header(&self, name: &str) -> bool {
-        const ORIGIN_HEADERS: [&str; 4] =
-            ["authorization", "cookie", "host", "proxy-authorization"];
-        let describes_body =
-            name.get(..8).is_some_and(|start| start.eq_ignore_ascii_case("content-"));
-        let belongs_to_origin =
-            ORIGIN_HEADERS.iter().any(|header| name.eq_ignore_ascii_case(header));
-        !(self.drops_content_headers && describes_body || self.leaves_origin && belongs_to_origin)
+        self.keeps_header_of(Provenance::Unknown { has_default_auth: false }, name, &[])
     }
 
-    /// Like [`Self::keeps_header`], but another origin also gets no header that contains a secret.
-    pub(crate) fn keeps_line(&self, (name, value): &(String, String), secrets: &Secrets) -> bool {
-        self.keeps_header(name) && !(self.leaves_origin && secrets.mask(value) != *value)
+    /// Whether a header is sent again. `trusted` are the origins of the default credentials.
+    pub(crate) fn keeps_header_of(
+        &self,
+        provenance: Provenance<'_>,
+        name: &str,
+        trusted: &[OriginPattern],
+    ) -> bool {
+        let describes_body =
+            name.get(..8).is_some_and(|start| start.eq_ignore_ascii_case("content-"));
+        let is_outdated = (self.drops_content_headers && describes_body)
+            || (self.leaves_origin && name.eq_ignore_ascii_case("host"));
+        !is_outdated && may_send(provenance.scope_of_header(name), self.destination(trusted))
+    }
+
+    pub(crate) const fn destination<'a>(&'a self, trusted: &'a [OriginPattern]) -> Destination<'a> {
+        Destination { origin: &self.origin, is_diverted: self.leaves_origin, trusted }
     }
 }
 
@@ -189,10 +200,10 @@ mod tests {
         {
             let redirect = Redirect::new("GET", &from, 302, location).unwrap();
 
-            for name in ["Host", "authorization", "Cookie", "proxy-authorization"] {
+            for name in ["Host", "authorization", "Cookie", "proxy-authorization", "x-team"] {
                 assert_eq!(redirect.keeps_header(name), keeps, "{name} to {location}");
             }
-            assert!(redirect.keeps_header("x-team"));
+            assert!(redirect.keeps_header("Accept-Language"));
         }
         assert!(Redirect::new("GET", &from, 302, "ftp://a.example/").is_err());
         assert!(Redirect::new("GET", &from, 302, "http://").is_err());

@@ -13,10 +13,11 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use hyperscale_net::{Origin, aws, clock};
-use hyperscale_plan::Secrets;
+use hyperscale_plan::OriginPattern;
 use hyperscale_protocol::sse::EventLimit;
 use url::Url;
 
+use crate::credential_scope::{PrivateParts, Provenance, Scope, may_send};
 pub use crate::http::address::Address;
 pub(crate) use crate::http::address::origin_of;
 use crate::http::auth::{Credentials, RequestAuth};
@@ -68,6 +69,10 @@ pub struct PreparedRequest {
     http2: OnceCell<Rc<http2::Request>>,
     /// The credentials for challenges and redirects.
     auth: Option<Rc<RequestAuth>>,
+    /// The parts of a step's request that not every origin may get.
+    private: Option<Rc<PrivateParts>>,
+    /// Set if the request lacks credentials of this scope, because its origin may not get them.
+    pub(super) withheld: Option<Scope>,
     /// Whether the VU adds its OAuth token.
     pub(super) wants_token: bool,
     /// The client whose rules for redirects apply.
@@ -185,8 +190,8 @@ impl PreparedRequest {
         &self.method
     }
 
-    /// The request that follows a redirect. Another origin gets no header that contains one of
-    /// `secrets`. Scripts pass no secrets, so that such headers follow the redirect, as in k6.
+    /// The request that follows a redirect. `trusted` are the origins of the test's default
+    /// credentials.
     ///
     /// # Errors
     /// If the location is not an HTTP URL.
@@ -194,7 +199,7 @@ impl PreparedRequest {
         &self,
         status: u16,
         location: &str,
-        secrets: &Secrets,
+        trusted: &[OriginPattern],
     ) -> Result<Self, RequestError> {
         let mut redirect = Redirect::new(&self.method, &self.url, status, location)?;
         // A step can imitate JMeter, Postman, or curl, which differ from browsers in when they
@@ -206,44 +211,70 @@ impl PreparedRequest {
         }
 
         let mut next = self.clone();
-        next.origin = Rc::new(origin_of(&redirect.url)?);
+        next.origin = Rc::new(redirect.origin.clone());
         next.method = redirect.method(&self.method).to_owned();
         if self.has_page_referer {
             next.reduce_referer(&redirect.url);
         }
-        // Another origin also gets no `authorization`, `proxy-authorization`, `cookie`, or `host`.
-        // The fields that belong to those headers are reset with them below.
-        next.headers.retain(|line| redirect.keeps_line(line, secrets));
-        if !redirect.keeps_header("cookie") {
-            next.replaced_cookies = Box::default();
-        }
         if !redirect.keeps_body() {
             next.body = Payload::default();
         }
-        if !redirect.keeps_header("authorization") {
+
+        let provenance = self.provenance();
+        let destination = redirect.destination(trusted);
+        next.headers.retain(|(name, _)| redirect.keeps_header_of(provenance, name, trusted));
+        if !may_send(provenance.scope_of_header("cookie"), destination) {
+            next.replaced_cookies = Box::default();
+        }
+        let keeps_auth = may_send(provenance.scope_of_auth(), destination);
+        if !keeps_auth {
             next.auth = None;
             next.wants_token = false;
         }
+        next.withheld = self.scope_lost_in(&redirect, trusted).or(self.withheld);
 
         next.url.clone_from(&redirect.url);
         if let Some(RequestAuth::Aws(signer)) = self.auth.as_deref() {
-            next.renew_signature(signer, &redirect)?;
+            next.renew_signature(signer, &redirect, keeps_auth)?;
         }
         next.serialize_copy();
         next.redirects = self.redirects.saturating_sub(1);
         Ok(next)
     }
 
-    /// Signs a redirected request for AWS. Another origin gets no signature and no session token.
+    fn provenance(&self) -> Provenance<'_> {
+        if self.is_from_script {
+            Provenance::Unknown { has_default_auth: false }
+        } else {
+            Provenance::Step(self.private.as_deref())
+        }
+    }
+
+    /// The scope of a credential that a redirect removes from a step's request, if there is one.
+    fn scope_lost_in(&self, redirect: &Redirect, trusted: &[OriginPattern]) -> Option<Scope> {
+        let provenance = self.provenance();
+        let names = self.headers.iter().map(|(name, _)| name.as_str());
+        let of_headers = names
+            .filter(|name| !name.eq_ignore_ascii_case("host"))
+            .map(|name| provenance.scope_of_header(name));
+        let of_auth = (self.auth.is_some() || self.wants_token).then(|| provenance.scope_of_auth());
+
+        let mut scopes = of_auth.into_iter().chain(of_headers);
+        scopes
+            .find(|scope| !self.is_from_script && !may_send(*scope, redirect.destination(trusted)))
+    }
+
+    /// Signs a redirected request for AWS, or removes its session token if it has lost its `auth`.
     fn renew_signature(
         &mut self,
         signer: &aws::Signer,
         redirect: &Redirect,
+        keeps_auth: bool,
     ) -> Result<(), RequestError> {
         if !redirect.keeps_body() {
             self.remove_header("x-amz-content-sha256");
         }
-        if !redirect.keeps_header("authorization") {
+        if !keeps_auth {
             self.remove_header("x-amz-security-token");
             return Ok(());
         }

@@ -18,6 +18,7 @@ use hyperscale_net::{Failure, FailureKind, ProxyServer, VuNetwork};
 use hyperscale_protocol::sse::{EventLimit, Events};
 use hyperscale_protocol::{Answer, Keep, SERVER_TIMING_BYTES_MAX, Trace, cold_future};
 
+use crate::credential_scope::{is_refusal, withheld_remark};
 pub(crate) use crate::http::client::HttpClient;
 use crate::http::connection::Connection;
 use crate::http::connection_set::ConnectionSet;
@@ -168,6 +169,11 @@ impl Session {
     ) {
         self.on_response(http, prepared, response);
         record_server_timing(response, answer.trace);
+        if let Some(scope) = prepared.withheld
+            && is_refusal(response.status)
+        {
+            answer.reason = withheld_remark(scope, &prepared.origin);
+        }
         // Checks, the cache, and steps that use the page need the URL after any redirects.
         if let Keep::All(_) = answer.keep {
             prepared.url().clone_into(&mut answer.kept.url);
@@ -285,6 +291,8 @@ async fn follow_up(
     let mut has_tried_challenge = false;
     // The step can inspect the cookies of the intermediate responses too.
     let mut earlier_cookies = Vec::new();
+    let first_origin = Rc::clone(&prepared.origin);
+    let trusted = http.dialer.credential_origins();
 
     loop {
         if max_redirects > 0 && is_redirect(&response, &prepared) {
@@ -295,7 +303,7 @@ async fn follow_up(
 
             let location = response.location().unwrap_or_default();
             prepared =
-                prepared.redirected(response.status, location, &http.secrets).map_err(|error| {
+                prepared.redirected(response.status, location, trusted).map_err(|error| {
                     Failure::new(Outcome::Protocol, format!("invalid redirect: {error}"))
                 })?;
             has_tried_challenge = false;
@@ -315,6 +323,7 @@ async fn follow_up(
             }
 
             answer.kept.earlier_cookies = earlier_cookies;
+            answer.kept.has_left_origin = prepared.origin != first_origin;
             return Ok(response);
         }
 

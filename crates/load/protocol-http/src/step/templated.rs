@@ -15,6 +15,7 @@ use hyperscale_protocol::{AnyCall, Context, Registered};
 
 use crate::identity::GRANT_KEY;
 use crate::ready::PreparedCall;
+use crate::step::default_auth::{AnonymousCall, withhold};
 use crate::url_template;
 
 /// Extra capacity for rendered keys, so that slightly longer values need no second allocation.
@@ -186,13 +187,19 @@ pub(crate) fn prepare_call(
         .find(protocol)
         .ok_or_else(|| EvalError(format!("this worker does not support `{protocol}`")))?;
     let invalid = |error: serde_json::Error| EvalError(error.to_string());
-    let values = registered.read_keys(keys).map_err(invalid)?;
+    let mut values = registered.read_keys(keys).map_err(invalid)?;
+    let untrusted_origin = withhold(&mut values, registered.spec, context.credential_origins);
 
     // Only the files that the call declares: a forged plan must not run others by naming them in
     // keys.
     let declared_file = |hash: &BlobHash| Some((*hash, context.blobs.get(hash)?.clone()));
     let files = call.files.iter().filter_map(declared_file).collect();
-    registered
+    let call = registered
         .prepare(&values, &files)
-        .map_err(|cause| EvalError(format!("invalid `{protocol}` step: {cause}")))
+        .map_err(|cause| EvalError(format!("invalid `{protocol}` step: {cause}")))?;
+
+    Ok(match untrusted_origin {
+        Some(origin) => Rc::new(AnonymousCall { call, origin: Rc::new(origin) }),
+        None => call,
+    })
 }

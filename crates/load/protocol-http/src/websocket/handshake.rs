@@ -6,12 +6,14 @@ use std::rc::Rc;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, Stream, Traffic};
+use hyperscale_plan::OriginPattern;
 use hyperscale_protocol::websocket::{Reader, new_key};
 use hyperscale_protocol::wire::protocol_violation;
 use hyperscale_protocol::{Answer, Keep, KeptResponse, Keys, PrepareError, Shared, VuContext};
 use serde_json::Value;
 use url::Url;
 
+use crate::credential_scope::{DEFAULT_AUTH_KEY, Provenance};
 use crate::credentials::Credentials;
 use crate::http::call::{REDIRECTS_MAX, is_header_name};
 use crate::http::connection::Connection;
@@ -39,6 +41,8 @@ pub(crate) struct Handshake {
     /// With an `http` or `https` scheme.
     pub(crate) url: Url,
     credentials: Credentials,
+    /// Whether the credentials are those of `defaults.auth`.
+    has_default_auth: bool,
     headers: Vec<(String, String)>,
     pub(crate) subprotocols: Vec<String>,
     offers_compression: bool,
@@ -111,6 +115,7 @@ impl Handshake {
             redirects: read_redirects(keys)?,
             // The step's `auth` arrives as a header value, an AWS key, or a flag for OAuth.
             credentials: Credentials::from_keys(keys)?,
+            has_default_auth: keys.flag_or_false(DEFAULT_AUTH_KEY),
             // Only scripts give their connections an ID.
             is_from_script: keys.0.get("socket").is_some(),
         })
@@ -175,7 +180,11 @@ impl Handshake {
                 let message = format!("too many redirects: stopped after {}", self.redirects);
                 return Err(Failure::new(Outcome::HttpOther, message));
             }
-            request.to_mut().follow_redirect(status, location, vu)?;
+            request.to_mut().follow_redirect(
+                status,
+                location,
+                shared.dialer.credential_origins(),
+            )?;
         };
 
         keep_for_checks(&kept, status, answer);
@@ -248,13 +257,14 @@ impl Handshake {
         &mut self,
         status: u16,
         location: &str,
-        vu: VuContext<'_>,
+        trusted: &[OriginPattern],
     ) -> Result<(), Failure> {
         let location = as_http(location).map_or(Cow::Borrowed(location), Cow::Owned);
         let redirect = Redirect::new("GET", &self.url, status, &location)
             .map_err(|error| protocol_violation(format_args!("invalid redirect: {error}")))?;
 
-        self.headers.retain(|line| redirect.keeps_line(line, vu.secrets));
+        let provenance = Provenance::Unknown { has_default_auth: self.has_default_auth };
+        self.headers.retain(|(name, _)| redirect.keeps_header_of(provenance, name, trusted));
         self.url = redirect.url;
         self.redirects -= 1;
         Ok(())

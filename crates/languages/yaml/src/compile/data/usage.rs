@@ -33,10 +33,13 @@ impl Compiler<'_> {
             let name = &source.name;
             let Some((key, node)) = written.entry(name) else { continue };
 
-            // Other tests may use a source from an included file.
-            if !used.contains(&index) && !self.includes.contains_key(&key.span.source) {
-                let message = format!("the data source `{name}` is never used");
-                self.collector.push(Draft::warning(key.span, message).link("data"));
+            if !used.contains(&index) {
+                self.report_unused(
+                    key,
+                    node,
+                    format!("the data source `{name}` is never used"),
+                    "data",
+                );
             }
             // Without `per`, a VU gets a new row in each iteration, which the author may not
             // expect.

@@ -4,6 +4,8 @@
 //! object whose values are constants or text with placeholders. Workers of other releases read the
 //! same keys, so their names must not change. The readers here return `None` for a malformed value.
 
+use std::rc::Rc;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyperscale_expr::EvalError;
@@ -37,6 +39,7 @@ impl HttpCall {
             query,
             body,
             auth,
+            private,
             redirects,
             events,
             page,
@@ -52,6 +55,7 @@ impl HttpCall {
             (!query.is_empty()).then(|| ("query", texts(query))),
             body.to_key(),
             auth.as_ref().map(Auth::to_key),
+            private.as_deref().map(|parts| ("private", constant(parts))),
             Some(("redirects", constant(redirects))),
             events.as_ref().map(|events| ("events", constant(events))),
             // `having` is a JSON pointer that selects the server-sent events that count.
@@ -127,6 +131,7 @@ impl HttpCall {
                 });
             }
             "oauth2" => self.auth = Some(Auth::OAuth2(OAuth2::read(value)?)),
+            "private" => self.private = Some(Rc::new(read_constant(value)?)),
 
             // Requests that are derived from the VU's last HTML page.
             "submit" => {

@@ -84,6 +84,8 @@ impl PreparedRequest {
             http2: OnceCell::new(),
 
             auth,
+            private: None,
+            withheld: None,
             wants_token: false,
             rules: ClientRules::Browser,
             ignores_cookies: false,
@@ -130,6 +132,8 @@ impl PreparedRequest {
             is_constant: false,
             http2: OnceCell::new(),
             auth: None,
+            private: None,
+            withheld: None,
             wants_token: false,
             rules: ClientRules::Browser,
             ignores_cookies: true,

@@ -14,6 +14,7 @@ use hyperscale_plan::expr::{Value, Var};
 use hyperscale_protocol::{Context, decode, sse};
 use url::Url;
 
+use crate::credential_scope::{self, Destination, Provenance, may_send};
 use crate::http::address::origin_of;
 use crate::http::auth::{Credentials, RequestAuth};
 use crate::http::body::{RenderedBody, render_body};
@@ -71,22 +72,34 @@ impl PreparedRequest {
         )?;
         append_query(step, encoding, &mut url, scope)?;
 
+        let origin = Rc::new(origin_of(&url).map_err(|error| EvalError(error.to_string()))?);
+
+        // The step has chosen this origin for its own credentials, but not for the default ones.
+        let trusted = context.credential_origins;
+        let destination = Destination { origin: &origin, is_diverted: false, trusted };
+        let withholds = step.private.as_ref().is_some_and(|parts| parts.has_defaults())
+            && !may_send(credential_scope::Scope::Test, destination);
+        let provenance = Provenance::Step(step.private.as_deref());
+
         let mut headers = Vec::with_capacity(step.headers.len() + IMPLIED_HEADERS);
         for (name, value) in &step.headers {
-            headers.push((name.clone(), header_value(name, rendered(value, scope)?)?));
+            if !withholds || may_send(provenance.scope_of_header(name), destination) {
+                headers.push((name.clone(), header_value(name, rendered(value, scope)?)?));
+            }
         }
-        let mut auth = render_auth(step, &mut headers, scope)?;
+        let keeps_auth = !withholds || may_send(provenance.scope_of_auth(), destination);
+        let step_auth = step.auth.as_ref().filter(|_| keeps_auth);
+        let mut auth = render_auth(step_auth, step.options.like, &mut headers, scope)?;
 
         let RenderedBody { content_type, payload: body } =
             render_body(&step.body, encoding, context.blobs, scope)?;
         add_content_type(&step.body, content_type, &mut headers);
         add_accept_headers(step, context, &mut headers);
 
-        let origin = Rc::new(origin_of(&url).map_err(|error| EvalError(error.to_string()))?);
         let method = render_method(step, scope)?;
 
         // The signature covers all other parts, so it comes last.
-        if let Some(Auth::Aws(keys)) = &step.auth {
+        if let Some(Auth::Aws(keys)) = step_auth {
             let signer = credentials::rendered_signer(keys, scope)?;
             // Reading the time from the scope also keeps the request from counting as constant.
             let now = scope.variable(&Var::Now)?.to_string().parse().unwrap_or_default();
@@ -123,7 +136,9 @@ impl PreparedRequest {
             http2: OnceCell::new(),
 
             auth,
-            wants_token: matches!(step.auth, Some(Auth::OAuth2(_))),
+            private: step.private.clone(),
+            withheld: withholds.then_some(credential_scope::Scope::Test),
+            wants_token: matches!(step_auth, Some(Auth::OAuth2(_))),
             rules: step.options.like,
             ignores_cookies: step.options.ignores_cookies,
             has_page_referer: false,
@@ -155,14 +170,15 @@ fn append_query(
 /// Adds the header for basic or bearer authentication. For digest and NTLM, returns the
 /// credentials instead, because the header depends on the server's challenge.
 fn render_auth(
-    step: &HttpCall,
+    auth: Option<&Auth>,
+    rules: ClientRules,
     headers: &mut Vec<(String, String)>,
     scope: &mut dyn Scope,
 ) -> Result<Option<Rc<RequestAuth>>, EvalError> {
     const NAME: &str = "authorization";
 
     // If a step has `auth`, the compiler has removed any `authorization` from its headers.
-    match &step.auth {
+    match auth {
         // An OAuth token is added when the request is sent, and an AWS signature after the body.
         None | Some(Auth::OAuth2(_) | Auth::Aws(_)) => {}
         Some(Auth::Digest { user, password }) => {
@@ -180,7 +196,7 @@ fn render_auth(
         Some(Auth::Bearer(token)) => {
             // Postman omits the header if the token is empty.
             let token = rendered(token, scope)?;
-            if !token.is_empty() || step.options.like != ClientRules::Postman {
+            if !token.is_empty() || rules != ClientRules::Postman {
                 headers.push((NAME.to_owned(), header_value(NAME, format!("Bearer {token}"))?));
             }
         }

@@ -14,6 +14,7 @@ const CONTEXT: Context<'static> = Context {
     blobs: &BTreeMap::new(),
     compression: false,
     plugins: &[],
+    credential_origins: &[],
 };
 const HEADERS: [(&str, &str); 2] = [("x-one", "1"), ("x-two", "2")];
 
@@ -37,17 +38,32 @@ fn made(step: &HttpCall) -> Result<PreparedRequest, EvalError> {
 }
 
 #[test]
-fn headers_with_secrets_stay_with_their_origin() {
-    let request = made(&step("plain", Auth::Bearer(Template::literal("x")))).unwrap();
-    let has_kept = |location: &str, secret: &str| {
-        let secrets = Secrets([("A".to_owned(), secret.to_owned())].into());
-        let next = request.redirected(302, location, &secrets).unwrap();
-        next.headers.iter().any(|(name, _)| name == "x-one")
-    };
+fn a_redirect_keeps_default_credentials_for_trusted_origins_and_own_ones_for_their_origin() {
+    let trusted = ["h.example", "listed.example"].map(|host| OriginPattern {
+        is_tls: false,
+        host: host.to_owned(),
+        port: 80,
+    });
+    let mut call = step("a", Auth::Bearer(Template::literal("x")));
+    call.headers.push(("x-public".to_owned(), Template::literal("a")));
+    call.private = Some(Rc::new(PrivateParts {
+        default_headers: vec!["x-one".to_owned()],
+        own_headers: vec!["x-two".to_owned()],
+        has_default_auth: true,
+    }));
+    let context = Context { credential_origins: &trusted, ..CONTEXT };
+    let request = PreparedRequest::render(&call, context, &mut EmptyScope::new()).unwrap();
 
-    assert!(has_kept("/y", "plain"));
-    assert!(has_kept("http://other.example/", "something else"));
-    assert!(!has_kept("http://other.example/", "plain"));
+    for (location, expected, withheld) in [
+        ("/y", "x-one x-two x-public authorization", None),
+        ("http://listed.example/", "x-one x-public authorization", Some(Scope::Request)),
+        ("https://listed.example/", "x-public", Some(Scope::Test)),
+    ] {
+        let next = request.redirected(302, location, &trusted).unwrap();
+
+        let names: Vec<&str> = next.headers.iter().map(|(name, _)| name.as_str()).collect();
+        assert_eq!((names.join(" ").as_str(), next.withheld), (expected, withheld), "{location}");
+    }
 }
 
 #[test]
@@ -60,7 +76,7 @@ fn a_large_constant_body_is_never_copied() {
 
     let (first, second) = (made(&call).unwrap(), made(&call).unwrap());
 
-    let redirected = second.redirected(307, "/b", &Secrets::default()).unwrap();
+    let redirected = second.redirected(307, "/b", &[]).unwrap();
     let in_http2 = first.http2_with(None, Some(b"a=1"), None);
     let place = first.deferred_body().parts[0].as_ptr();
     assert_eq!(
