@@ -48,7 +48,7 @@ pub(crate) fn write(mut test: Test<'_>) -> Imported {
         test.secrets.iter().map(|secret| (test.secret_path(&secret.name), secret.value.clone()));
     Imported {
         text: format!("{comment}\n{declarations}{}", body.text),
-        secrets: secrets.collect(),
+        secrets: secrets.chain(test.private_files.clone()).collect(),
         places: body.places,
         files: test.files,
         report: test.report,

@@ -128,7 +128,7 @@ pub struct Imported {
     pub places: Vec<(String, String)>,
     /// Bodies, data, scripts, and included files, by path relative to the test file.
     pub files: BTreeMap<String, Vec<u8>>,
-    /// Secret values, by path relative to the test file.
+    /// Secret values, and tables with credentials, by path relative to the test file.
     pub secrets: BTreeMap<String, String>,
     /// What was translated, and what was not.
     pub report: Report,

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use regex::{Match, Regex};
 
-use crate::names::is_credential;
+use crate::names::{is_credential, words};
 
 /// Each alternative has exactly two groups: the name and the value.
 static PAIR: LazyLock<Option<Regex>> = LazyLock::new(|| {
@@ -45,6 +45,15 @@ pub(crate) fn name_value_pairs(text: &str) -> impl Iterator<Item = NameValuePair
         };
         Some(NameValuePair { name, value: groups.next()?, whole })
     })
+}
+
+/// Whether a path or its query contains a credential.
+pub(crate) fn has_credential(path: &str) -> bool {
+    let is_signature = |name: &str| {
+        words(name).last().is_some_and(|word| ["sig", "signature"].contains(&word.as_str()))
+    };
+    name_value_pairs(path)
+        .any(|pair| is_credential(pair.name, pair.value.as_str()) || is_signature(pair.name))
 }
 
 /// Masks secrets in a name or location: requests are often named after their URLs.

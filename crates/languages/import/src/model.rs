@@ -58,6 +58,8 @@ pub(crate) struct Test<'a> {
     pub(crate) secrets: Vec<Declaration>,
     /// Supporting files, by path relative to the test file.
     pub(crate) files: BTreeMap<String, Vec<u8>>,
+    /// Supporting files with credentials, which are saved beside the secrets.
+    pub(crate) private_files: BTreeMap<String, String>,
 
     /// Names of the fields in which recorded pages ask for a password.
     pub(crate) password_fields: BTreeSet<String>,
@@ -120,6 +122,7 @@ impl<'a> Test<'a> {
             env: Vec::new(),
             secrets: Vec::new(),
             files: BTreeMap::new(),
+            private_files: BTreeMap::new(),
 
             password_fields: BTreeSet::new(),
             encoded_credentials: BTreeMap::new(),

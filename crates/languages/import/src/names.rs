@@ -12,13 +12,41 @@ const IDENTIFIER_CHARS_MAX: usize = 50;
 const LABEL_CHARS_MAX: usize = 80;
 /// Number of letters and digits that are examined to decide whether a text is random.
 const RANDOMNESS_SAMPLE_MAX: usize = 256;
+/// A `key` of this length is a credential, even if it has only letters.
+const KEY_CHARS_MIN: usize = 16;
 /// A shorter text never looks random.
 const RANDOM_CHARS_MIN: usize = 8;
 
-/// Whether a value is a credential by its name or form. A short or readable `key` is an ID.
+/// Whether a value is a credential by its name or form. A `key` that is a short word is an ID.
 pub(crate) fn is_credential(name: &str, value: &str) -> bool {
-    let is_key = name.eq_ignore_ascii_case("key") && value.len() >= 16 && looks_random(value);
-    is_secret(name) || is_jwt(value) || is_key
+    let words = words(name);
+    let is_key_name = match &words[..] {
+        [word] => word == "key",
+        [first, .., kind, last] if first == "x" => last == "key" && kind != "idempotency",
+        _ => false,
+    };
+    let is_key = is_key_name && (is_distinctive(value) || value.len() >= KEY_CHARS_MIN);
+    let is_security_code = words.iter().any(|word| ["cvv", "cvv2", "cvc"].contains(&word.as_str()));
+
+    is_secret(name) || is_jwt(value) || is_key || is_security_code || is_card_number(value)
+}
+
+/// Whether a text is the number of a payment card, with a valid check digit (ISO/IEC 7812).
+fn is_card_number(text: &str) -> bool {
+    // A form encodes the spaces between the groups of digits.
+    let text = text.replace("%20", "").replace([' ', '+', '-'], "");
+    let digits: Option<Vec<u32>> = text.chars().rev().map(|digit| digit.to_digit(10)).collect();
+    let Some(digits) = digits.filter(|digits| (13..=19).contains(&digits.len())) else {
+        return false;
+    };
+
+    let weighted = |(position, digit): (usize, &u32)| match position % 2 {
+        0 => *digit,
+        _ => digit * 2 / 10 + digit * 2 % 10,
+    };
+    let checksum: u32 = digits.iter().enumerate().map(weighted).sum();
+    // Banks issue the numbers that begin with 2 to 6, which also rules out timestamps.
+    text.starts_with(['2', '3', '4', '5', '6']) && checksum.is_multiple_of(10)
 }
 
 /// Whether a secret is unusual enough not to occur elsewhere by chance, as a word would.
@@ -222,6 +250,23 @@ pub(crate) fn short_path_name(path: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn keys_and_card_numbers_are_credentials() {
+        for (name, value, expected) in [
+            ("key", "made-up-key", true),
+            ("X-Master-Key", "made-up-key", true),
+            ("number", "4242 4242 4242 4242", true),
+            ("pan", "378282246310005", true),
+            ("card[cvc]", "123", true),
+            ("key", "color", false),
+            ("X-Idempotency-Key", "made-up-key", false),
+            ("order", "4242424242424241", false),
+            ("time", "1700000000004", false),
+        ] {
+            assert_eq!(is_credential(name, value), expected, "{name}={value}");
+        }
+    }
 
     #[test]
     fn secrets_are_recognized_by_their_names() {

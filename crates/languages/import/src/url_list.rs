@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use url::{Position, Url};
 
+use crate::masking::has_credential;
 use crate::model::Test;
 use crate::names::path_pattern;
 use crate::origin::{DEFAULT_TARGET, note_other_origin};
@@ -77,9 +78,30 @@ impl UrlList {
             return Err(UrlListError::Empty);
         }
 
-        let most_common = list.origins().into_iter().min_by_key(|(_, count)| Reverse(*count));
+        let first = list.first_origin();
+        let rank = |&(origin, count): &(&str, usize)| Reverse((count, Some(origin) == first));
+        let most_common = list.origins().into_iter().min_by_key(rank);
         list.target = most_common.map(|(origin, _)| origin.to_owned());
         Ok(list)
+    }
+
+    fn first_origin(&self) -> Option<&str> {
+        self.requests
+            .iter()
+            .map(|request| request.origin.as_str())
+            .find(|origin| !origin.is_empty())
+    }
+
+    /// Whether the first absolute URL has the origin of the target.
+    #[must_use]
+    pub fn begins_with_target(&self) -> bool {
+        self.first_origin() == self.target.as_deref()
+    }
+
+    /// Whether any line is a path, which needs a target.
+    #[must_use]
+    pub fn has_paths(&self) -> bool {
+        self.requests.iter().any(|request| request.origin.is_empty())
     }
 
     /// Counts the requests to each origin.
@@ -178,7 +200,17 @@ pub(crate) fn read(text: &str, test: &mut Test<'_>) -> Result<(), UrlListError> 
         note_other_origin(test, origin, "requests also go to another origin than the target");
     }
 
-    let file = test.add_file("urls.csv", list.to_table("GET").into_bytes());
+    // Each URL may have a token of its own, so the whole table is kept like a secret.
+    let table = list.to_table("GET");
+    let file = if list.requests.iter().any(|request| has_credential(&request.path)) {
+        let path = test.secret_path("urls.csv");
+        test.report
+            .remark(&path, "the URLs contain credentials, so they are saved with the secrets");
+        test.private_files.insert(path.clone(), table);
+        path
+    } else {
+        test.add_file("urls.csv", table.into_bytes())
+    };
     let source = Yaml::map([("csv", Yaml::path(&file)), ("delimiter", Yaml::literal(","))]);
     test.data.push((test.names.unique("urls", '_'), source));
 

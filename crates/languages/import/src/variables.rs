@@ -16,7 +16,7 @@ use crate::expression::{
     NAME_ONLY_PREFIX, OPTIONAL_PREFIX, VARIABLE_END, VARIABLE_START, string_literal,
 };
 use crate::model::{Declaration, Test, Workflow};
-use crate::names::{identifier, is_jwt, is_secret};
+use crate::names::{identifier, is_credential};
 use crate::request::Request;
 use crate::step::Step;
 use crate::{Format, secrets};
@@ -220,7 +220,7 @@ impl<'t, 'a> Resolver<'t, 'a> {
     /// Returns the expression for a literal value. The value goes under `vars`, unless it is or
     /// contains a credential, which must not appear in the test file.
     fn declare_constant(&mut self, name: &str, value: &str) -> String {
-        if is_secret(name) || is_jwt(value) {
+        if is_credential(name, value) {
             return self.test.declare_secret(name, Some(value));
         }
         let with_secrets = secrets::extract_from_text(self.test, value);

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::entry::{Content, Entry, Line, host_name};
 use super::{CSV_RECIPE, SUPPORTED_FORMATS};
-use crate::names::{is_jwt, is_secret};
+use crate::masking::has_credential;
 use crate::report::Report;
 use crate::{Options, Replay};
 
@@ -159,10 +159,4 @@ fn is_usual_path(target: &str) -> bool {
         && !target.contains("/..")
         && !target.contains(['\\', '"', '#'])
         && !target.contains(char::is_control)
-}
-
-fn has_credential(target: &str) -> bool {
-    let Some((_, query)) = target.split_once('?') else { return false };
-    let mut parameters = query.split('&').filter_map(|parameter| parameter.split_once('='));
-    parameters.any(|(name, value)| is_secret(name) || is_jwt(value))
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use hyperscale_protocol_http::is_public_header;
+
 use super::keys::{render_auth, render_fields};
 use super::mapping::Mapping;
 use crate::fields::{Fields, is_grouped_by_name};
@@ -19,8 +21,13 @@ pub(super) fn extract(test: &mut Test<'_>) -> Yaml {
             remove_implied_content_type(request, &mut test.report);
         }
     });
-    let headers = take_common_headers(test);
-    let auth = take_common_auth(test);
+    // Default credentials go only to the target, so requests to other origins must keep their own.
+    let mut has_one_origin = true;
+    each_request(test, &mut |request| {
+        has_one_origin &= request.url.literal_prefix().starts_with('/')
+    });
+    let headers = take_common_headers(test, has_one_origin);
+    let auth = if has_one_origin { take_common_auth(test) } else { None };
 
     let static_hosts =
         test.hosts.iter().filter_map(|(host, addresses)| Some((host, addresses.clone()?)));
@@ -70,7 +77,7 @@ fn remove_multipart_content_type(request: &mut Request, report: &mut Report) {
 
 /// Returns the default headers, and removes them from the requests that have the same value. A test
 /// with a single request gets no defaults.
-fn take_common_headers(test: &mut Test<'_>) -> Fields {
+fn take_common_headers(test: &mut Test<'_>, has_one_origin: bool) -> Fields {
     let mut headers_by_request = Vec::new();
     each_request(test, &mut |request| headers_by_request.push(request.headers.clone()));
     let [first_headers, _, ..] = headers_by_request.as_slice() else { return Fields::new() };
@@ -80,6 +87,8 @@ fn take_common_headers(test: &mut Test<'_>) -> Fields {
         // The content type describes a body, so it stays with that body.
         if name != "content-type"
             && let Some(value) = default_value(name, &headers_by_request)
+            && (has_one_origin
+                || (is_public_header(name) && !value.to_template().contains("secrets.")))
         {
             common.push((name.clone(), value.clone()));
         }

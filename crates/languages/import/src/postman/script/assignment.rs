@@ -10,7 +10,7 @@ use super::Translator;
 use super::value::{JSON_ROOT, JsValue, json_is_not_null};
 use crate::capture::{Capture, Otherwise};
 use crate::expression::{reads_variable, variable, without_parentheses};
-use crate::names::{is_jwt, is_secret};
+use crate::names::is_credential;
 use crate::postman::collection::Phase;
 use crate::postman::scope::Accessor;
 use crate::step::Step;
@@ -142,7 +142,7 @@ impl Translator<'_, '_> {
                 if literal != self.test.unset_variable_text(name) {
                     return None;
                 }
-            } else if !literal.is_empty() && (is_secret(name) || is_jwt(literal)) {
+            } else if !literal.is_empty() && is_credential(name, literal) {
                 return Some(self.test.declare_secret(name, Some(literal)));
             }
         }
