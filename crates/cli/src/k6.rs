@@ -45,19 +45,14 @@ pub(crate) fn load_script(
         )));
     }
 
-    warn(ignored_iterations_warning(args).as_slice());
+    if args.rate.is_some() && args.iterations.is_some() {
+        return Err(Failure::invalid("--iterations and --rate exclude each other; use either"));
+    }
 
     let settings = script_settings(args)?;
     let loaded = Loaded::new(Path::new(source), piped, settings, &hyperscale_k6::fetch)
         .map_err(|error| failure(Dialect::Own, error))?;
     adjusting::compile_adjusted(loaded, args)
-}
-
-/// Returns a warning if `--rate` overrides `--iterations`.
-fn ignored_iterations_warning(args: &LoadArgs) -> Option<Notice> {
-    let is_ignored = args.rate.is_some() && args.iterations.is_some();
-    let text = "--iterations has no effect with --rate; use --duration to limit the test";
-    is_ignored.then(|| Notice::Warning(text.to_owned()))
 }
 
 /// Collects k6's settings from the flags, the environment, and the configuration file.
@@ -112,7 +107,7 @@ pub(crate) fn compile(
 }
 
 pub(crate) fn warn(notices: &[Notice]) {
-    for Notice::Warning(text) | Notice::Refusal(text) in notices {
+    for Notice::Warning(text) | Notice::Refusal(text) | Notice::Error(text) in notices {
         say(&format!("warning: {text}"));
     }
 }
@@ -323,15 +318,6 @@ mod tests {
         assert_eq!((hey.load.rate.as_deref(), hey.load.vus), (Some("50/s"), Some(7)));
         let url = run("-q 5 -c 7 http://h/ --rps 4");
         assert_eq!(url.load.rate().map(String::as_str), Some("4/s"));
-    }
-
-    #[test]
-    fn iterations_get_a_warning_only_with_an_arrival_rate() {
-        let warning = |line: &str| ignored_iterations_warning(&run(line).load);
-
-        assert!(warning("x.js --rate 5 --iterations 2").is_some());
-        assert!(warning("x.js --rps 5 --iterations 2").is_none());
-        assert!(warning("x.js --rate 5").is_none());
     }
 
     #[test]

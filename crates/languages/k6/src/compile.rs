@@ -49,6 +49,7 @@ pub fn compile(
     sets: &[(String, String)],
 ) -> Result<(Compiled, Script), CompileError> {
     let mut compiler = Compiler::new(loaded)?;
+    compiler.refuse_errors()?;
     compiler.expand_scenarios();
     // The private key is a secret, so it must be gone before the options are copied into the
     // bundle.
@@ -123,6 +124,15 @@ impl Compiler {
             notices,
             warnings,
         })
+    }
+
+    fn refuse_errors(&self) -> Result<(), OptionsError> {
+        for notice in &self.notices {
+            if let Notice::Error(text) = notice {
+                return Err(OptionsError::Refused(text.clone()));
+            }
+        }
+        Ok(())
     }
 
     /// Sets the option `scenarios`, even if the load is given by shortcuts such as `duration`.

@@ -28,10 +28,13 @@ use crate::files::Files;
 use crate::form::{Form, FormError};
 use crate::scenario::{LOAD_DEFINITIONS, SHORTCUTS, normalize_case};
 use crate::selection::Selection;
-use crate::table::{Effect, SETTINGS, Scope, Setting, Values};
+use crate::table::{Effect, SETTINGS, Scope, Setting, Values, entries};
 
 /// The end of the warning that a source with higher precedence has replaced the scenarios.
 pub(crate) const REPLACES_SCENARIOS: &str = "replaces all `scenarios`";
+
+/// The options that keep load away from a server.
+const BLOCKING_OPTIONS: [&str; 2] = ["blacklistIPs", "blockHostnames"];
 
 /// The settings of one command, by source.
 #[derive(Debug, Clone, Default)]
@@ -206,7 +209,7 @@ impl Settings {
         // `normalize_case` corrects the known keys in place, and returns the unknown ones.
         for name in normalize_case(&mut given, &known) {
             given.shift_remove(&name);
-            notices.push(Notice::Warning(format!("{source} has an unknown option `{name}`")));
+            notices.push(Self::unknown_option_notice(source, &name));
         }
 
         // Archives write an unset `dns` as an object of `null`s.
@@ -229,6 +232,15 @@ impl Settings {
             notices.extend(self.option_notice(setting, value, scopes));
         }
         given
+    }
+
+    /// An unknown option is an error if it looks like one that keeps load away from a server.
+    fn unknown_option_notice(source: &str, name: &str) -> Notice {
+        let text = format!("{source} has an unknown option `{name}`");
+        match hyperscale_yaml::nearest(name, BLOCKING_OPTIONS) {
+            Some(meant) => Notice::Error(format!("{text}; did you mean `{meant}`?")),
+            None => Notice::Warning(text),
+        }
     }
 
     /// Returns the notice for an entry of a script's options or of the configuration file.
@@ -338,26 +350,53 @@ impl Settings {
 
         for (name, layer) in layers {
             let layer = self.applicable_options(name, layer, notices);
+            if name == "flags" {
+                notices.extend(self.replaced_rate_error(&options, &layer));
+            }
             remove_replaced_load(&mut options, name, &layer, notices);
             merge_layer(&mut options, layer, merges_tags);
         }
 
-        notices.extend(self.unused_vus_warning(&options));
+        notices.extend(self.unused_vus_notice(&options));
         options
     }
 
-    /// Warns if the merged options have `vus`, but no load that uses it.
-    fn unused_vus_warning(&self, options: &Values) -> Option<Notice> {
+    /// Refuses `--vus` and `--duration` if they would turn an arrival rate into VUs that send as
+    /// fast as they can. `hyperscale k6` lets them, as k6 does.
+    fn replaced_rate_error(&self, options: &Values, flags: &Values) -> Option<Notice> {
+        let is_rate = |scenario: &Value| {
+            scenario["executor"].as_str().is_some_and(|name| name.ends_with("arrival-rate"))
+        };
+        let (name, _) = entries(options, "scenarios").find(|(_, scenario)| is_rate(scenario))?;
+
+        let is_unlimited = flags.contains_key("duration") && !flags.contains_key("iterations");
+        (is_unlimited && self.dialect == Dialect::Own).then(|| {
+            Notice::Error(format!(
+                "--vus and --duration would replace the rate of the scenario `{name}` with VUs that \
+                 send as fast as they can; add --rate, or change the scenario in the script"
+            ))
+        })
+    }
+
+    /// Returns a notice if the merged options have `vus`, but no load that uses it.
+    fn unused_vus_notice(&self, options: &Values) -> Option<Notice> {
         let vus = options.get("vus")?;
-        let is_override = self.flags.contains_key("vus") || self.variables.contains_key("vus");
-        let text = if is_override && options.contains_key("scenarios") {
-            "--vus has no effect on `scenarios`, as in k6"
+        let is_flag = self.flags.contains_key("vus");
+        let is_override = is_flag || self.variables.contains_key("vus");
+
+        let (text, advice) = if is_override && options.contains_key("scenarios") {
+            ("--vus has no effect on `scenarios`", "to replace them, add --duration or --rate")
         } else if vus != 1 && !defines_load(options) {
-            "`vus` has no effect without `duration`, `iterations` or `stages`, as in k6"
+            ("`vus` has no effect without `duration`, `iterations` or `stages`", "add --duration")
         } else {
             return None;
         };
-        Some(Notice::Warning(text.to_owned()))
+
+        Some(if is_flag && self.dialect == Dialect::Own {
+            Notice::Error(format!("{text}; {advice}"))
+        } else {
+            Notice::Warning(format!("{text}, as in k6"))
+        })
     }
 }
 

@@ -187,7 +187,7 @@ impl Upload {
                 Notice::Refusal(text) if script.dialect() == Dialect::K6 => {
                     return Err(ScriptError::RefusedSetting(text.clone()));
                 }
-                Notice::Refusal(text) | Notice::Warning(text) => {
+                Notice::Error(text) | Notice::Refusal(text) | Notice::Warning(text) => {
                     compiled.warnings.push(self.diagnostic(Severity::Warning, text));
                 }
             }

@@ -136,9 +136,8 @@ fn what_is_not_applied_is_reported_or_refused() {
         .refuses(104, &["--once and --iterations", "000Z"]);
     own(&world, "$K6 run b.js").refuses(104, &["`noCookiesReset` is invalid"]);
     own(&world, "$K6 cloud run a.js").refuses(255, &["k6 cloud", "--gate"]);
-    world
-        .run(["run", "b.js", "-o", "json=s.json"])
-        .refuses(0, &["`noCookiesReset` is invalid", "k6-json="]);
+    world.run(["run", "b.js"]).refuses(104, &["`noCookiesReset` is invalid"]);
+    world.run(["run", "a.js", "-o", "json=s.json"]).refuses(0, &["k6-json="]);
 }
 
 #[needs("k6")]

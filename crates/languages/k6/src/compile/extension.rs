@@ -4,7 +4,9 @@ use std::path::Path;
 
 use hyperscale_plan::{Plan, Secrets};
 use hyperscale_script::Dialect;
-use hyperscale_yaml::{CompileOptions, Compiled, compile as compile_test, no_scripts};
+use hyperscale_yaml::{
+    CompileOptions, Compiled, compile as compile_test, no_scripts, unsupported_override,
+};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -12,6 +14,37 @@ use crate::error::OptionsError;
 use crate::files::Files;
 use crate::settings::Settings;
 use crate::table::Values;
+
+/// The settings of a test file that apply to a script. A script builds its own requests, and has
+/// its own options for its load, its thresholds, and its cookies.
+const SCRIPT_SETTINGS: [&str; 19] = [
+    "name",
+    "description",
+    "labels",
+    "env",
+    "secrets",
+    "warmup",
+    "run",
+    "observe",
+    "defaults.samples",
+    "defaults.net",
+    "defaults.tls",
+    "defaults.http.version",
+    "defaults.http.connections",
+    "defaults.http.pool_size",
+    "defaults.http.min_connections",
+    "defaults.http.max_requests",
+    "defaults.http.max_age",
+    "defaults.http.idle",
+    "defaults.http.connect_timeout",
+];
+
+/// Options of a script that would replace a setting of a test file.
+const COMPETING_OPTIONS: [(&str, &str); 3] = [
+    ("dns", "defaults.net.dns"),
+    ("tlsVersion", "defaults.tls.min"),
+    ("tlsVersion", "defaults.tls.max"),
+];
 
 /// Returns the dialect that the command, a flag, or the script chooses, in this order.
 pub(super) fn chosen_dialect(
@@ -41,6 +74,7 @@ pub(super) fn base_plan(
     sets: &[(String, String)],
     files: &Files,
 ) -> Result<(Plan, Secrets), OptionsError> {
+    refuse_unused_settings(options, sets)?;
     let test = test_file(name, options)?;
     let options = CompileOptions {
         protocols: files.protocols,
@@ -64,6 +98,47 @@ pub(super) fn base_plan(
         limits.implied_timeout = None;
     }
     Ok((plan, secrets))
+}
+
+/// Refuses the overrides and the `ext.hyperscale.defaults` that would have no effect.
+fn refuse_unused_settings(options: &Values, sets: &[(String, String)]) -> Result<(), OptionsError> {
+    if let Some(path) = unsupported_override(sets, &SCRIPT_SETTINGS) {
+        let advice = advice_for(&path);
+        return Err(OptionsError::UnusedSetting { setting: format!("--set {path}"), advice });
+    }
+
+    let defaults =
+        option(options, "defaults").map(|value| ("defaults".to_owned(), value.to_string()));
+    if let Some(path) = unsupported_override(defaults.as_slice(), &SCRIPT_SETTINGS) {
+        let advice = advice_for(&path);
+        return Err(OptionsError::UnusedSetting {
+            setting: format!("`ext.hyperscale.{path}`"),
+            advice,
+        });
+    }
+
+    for (option, path) in COMPETING_OPTIONS {
+        if options.contains_key(option) && sets.iter().any(|(set, _)| set.starts_with(path)) {
+            return Err(OptionsError::CompetingOption { path, option });
+        }
+    }
+    Ok(())
+}
+
+fn advice_for(path: &str) -> &'static str {
+    match path.split('.').next().unwrap_or_default() {
+        "target" => {
+            "a script has its own URLs; read the address from a variable such as `__ENV.BASE_URL`, \
+             and pass it with -e BASE_URL=URL"
+        }
+        "vars" => "pass a value with -e NAME=VALUE, and read it from `__ENV`",
+        "thresholds" => "use --threshold or --no-thresholds",
+        "tags" => "use --tag NAME=VALUE",
+        "outputs" => "use --out",
+        "workflows" => "change the load with --vus, --duration, --rate, or --stage",
+        "defaults" => "set it in the script's options, or in the parameters of its requests",
+        _ => "a script takes settings such as `run`, `observe`, `defaults.net`, and `defaults.tls`",
+    }
 }
 
 /// Writes a test file with the settings. It has a placeholder workflow, because a test needs one.

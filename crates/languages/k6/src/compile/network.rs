@@ -38,11 +38,16 @@ fn apply_http_options(plan: &mut Plan, options: &Values) -> Result<(), OptionsEr
 }
 
 fn add_hosts(net: &mut NetSettings, options: &Values) -> Result<(), OptionsError> {
+    if options.get("hosts").is_some_and(|hosts| !hosts.is_object()) {
+        return Err(OptionsError::HostsNotAnObject);
+    }
+
     for (name, address) in entries(options, "hosts") {
         let text = address.as_str().unwrap_or_default();
         let address =
             text.parse().map_err(|cause| OptionsError::Host { name: name.clone(), cause })?;
-        net.resolve.insert(name.to_ascii_lowercase(), vec![address]);
+        // An address from `--set` takes precedence.
+        net.resolve.entry(name.to_ascii_lowercase()).or_insert_with(|| vec![address]);
     }
     Ok(())
 }

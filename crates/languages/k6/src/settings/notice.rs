@@ -13,6 +13,8 @@ pub enum Notice {
     Warning(String),
     /// Ignoring the setting would change the test, so `hyperscale k6` refuses to run it.
     Refusal(String),
+    /// Ignoring the setting could harm someone, so no command runs the test.
+    Error(String),
 }
 
 /// Returns the notice for a value, unless it is applied. `subject` names the setting as the user
@@ -28,7 +30,7 @@ pub(super) fn notice_for(
         if setting.key == "summaryTimeUnit" && value.is_string() {
             return Some(Notice::Warning(format!("{subject} has no effect: {why}")));
         }
-        return Some(Notice::Refusal(format!("{subject} is invalid: {why}")));
+        return Some(Notice::Error(format!("{subject} is invalid: {why}")));
     }
 
     // A value that turns a feature off needs no notice. Neither does `extended`, the compatibility
