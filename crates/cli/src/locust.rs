@@ -84,7 +84,14 @@ fn choose_pace(args: &LoadArgs) -> Result<Pace, Failure> {
         return Ok(Pace::Rate(SEARCH_RATE));
     }
 
-    match (args.rate(), args.iterations) {
+    if args.rps.is_some() {
+        return Err(Failure::invalid(
+            "--rps counts requests, and a task of a locustfile may send any number of them; use \
+             --rate for the number of tasks per second",
+        ));
+    }
+
+    match (args.rate.as_ref(), args.iterations) {
         (Some(_), Some(_)) => {
             Err(Failure::invalid("--iterations and --rate exclude each other; use either"))
         }

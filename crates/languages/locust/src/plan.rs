@@ -10,7 +10,7 @@ use hyperscale_plan::{
     Plan, Policies, Step, TimeBase,
 };
 use hyperscale_protocol::Registry;
-use hyperscale_yaml::{CompileOptions, Compiled, Diagnostics, no_scripts};
+use hyperscale_yaml::{CompileOptions, Compiled, Diagnostics, no_scripts, unsupported_override};
 use serde_json::{Map, Value, json};
 
 use crate::description::{Description, LoadSource, Pace};
@@ -23,6 +23,33 @@ pub const NAME_TAG: &str = "name";
 const DEADLINE_MARGIN_S: f64 = 1_800.0;
 /// Each request has its own timeouts. Without any, Python waits about as long as the kernel.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(130);
+
+/// The settings of a test file that apply to a locustfile. Python builds the requests, and has its
+/// own timeouts, cookies, and redirects.
+const LOCUSTFILE_SETTINGS: [&str; 22] = [
+    "name",
+    "description",
+    "labels",
+    "tags",
+    "env",
+    "secrets",
+    "workflows",
+    "thresholds",
+    "warmup",
+    "run",
+    "observe",
+    "outputs",
+    "defaults.samples",
+    "defaults.net",
+    "defaults.tls",
+    "defaults.http.version",
+    "defaults.http.connections",
+    "defaults.http.pool_size",
+    "defaults.http.min_connections",
+    "defaults.http.max_requests",
+    "defaults.http.max_age",
+    "defaults.http.idle",
+];
 
 /// The settings of a plan that do not come from Locust.
 #[derive(Debug, Clone, Copy)]
@@ -58,6 +85,12 @@ pub enum PlanError {
     /// An override has added this workflow, or replaced its steps.
     #[error("--set: `{0}` is not a user class with load")]
     NotAUserClass(String),
+    /// An override names the target.
+    #[error("--set target has no effect on a locustfile; use --host URL")]
+    TargetOverride,
+    /// An override has this path, which only a test file reads.
+    #[error("--set {0} has no effect on a locustfile; set it in the Python code instead")]
+    UnusedOverride(String),
     /// The finished plan fails validation.
     #[error(transparent)]
     Plan(InvalidPlan),
@@ -233,6 +266,12 @@ fn locustfile_policies() -> Policies {
 }
 
 fn compile_file(file: &Value, sets: &[(String, String)]) -> Result<Compiled, PlanError> {
+    match unsupported_override(sets, &LOCUSTFILE_SETTINGS) {
+        Some(path) if path == "target" => return Err(PlanError::TargetOverride),
+        Some(path) => return Err(PlanError::UnusedOverride(path)),
+        None => {}
+    }
+
     let options = CompileOptions {
         protocols: Registry::default(),
         name: "the flags",

@@ -30,7 +30,8 @@ const MODULES: &[(&str, &str)] = modules!(
     "director" "environments" "errors" "failures" "fast_path" "first" "fork_hazards" "fork_server"
     "frames" "guard" "indexes" "install" "job" "keyboard" "link" "local_post" "options"
     "own_verdict" "package" "patches"
-    "planned_shape" "post" "python_clients" "recording" "responses" "runners" "schedule"
+    "planned_shape" "post" "python_clients" "recording" "replaced_hosts" "responses" "runners"
+    "schedule"
     "shared_state" "statistics" "stream" "system_proxies" "terminal" "upgrade" "uploads"
     "users" "worker" "worker_indexes"
 );

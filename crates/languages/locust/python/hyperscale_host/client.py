@@ -18,7 +18,7 @@ from requests.adapters import HTTPAdapter
 from requests.cookies import extract_cookies_to_jar
 from requests.utils import DEFAULT_CA_BUNDLE_PATH
 
-from . import direct, failures, frames, python_clients, recording, responses
+from . import direct, failures, frames, python_clients, recording, replaced_hosts, responses
 from .fast_path import CUSTOM_ADAPTER, FastPath
 from .link import Link
 from .recording import Call
@@ -73,7 +73,7 @@ class Client:
         seat, link, parts = call.seat, self.link, direct.plain_parts(request.url) or direct.parts_of(request.url)
         if not link.accepts_requests or get_hub() is not link.hub:
             return None
-        if not (seat and parts) or seat.is_gone or call.is_python:
+        if not (seat and parts) or seat.is_gone or call.is_python or replaced_hosts.is_replaced(request.url):
             return None
         if reason := self.fast_path.reason_against_engine(adapter, request):
             self.report_reason(call, reason)
@@ -231,6 +231,7 @@ def install(link: Link) -> None:
     responses.install()
     recording.install(link)
     python_clients.install(link)
+    replaced_hosts.install()
 
     # The client comes last, because it treats all later patches as those of the locustfile.
     client = Client(link)
