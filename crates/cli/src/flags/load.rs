@@ -15,7 +15,7 @@ use crate::flags::values;
 /// The load of a test. For a file, these flags override its values.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct LoadArgs {
-    /// Number of VUs (virtual users); also -u [default: 10, or as in the file]
+    /// Number of VUs (virtual users), or their maximum under a rate; also -u [default: 10, or as in the file]
     #[arg(long, short = 'c', short_alias = 'u', aliases = ["users", "connections", "concurrency"],
           value_name = "N", value_parser = clap::value_parser!(u32).range(1..), env = "HYPERSCALE_VUS")]
     pub(crate) vus: Option<u32>,
@@ -35,7 +35,7 @@ pub(crate) struct LoadArgs {
     #[arg(long, short = 'q', short_alias = 'R', value_name = "RATE",
           value_parser = values::rate_text, env = "HYPERSCALE_RATE")]
     pub(crate) rate: Option<String>,
-    /// The same as `rate`, but for scripts a limit for all requests, as in k6.
+    /// Requests per second. For scripts, it is only a limit, as in k6.
     #[arg(long, hide = true, value_parser = values::rate_text)]
     pub(crate) rps: Option<String>,
     /// Run this many iterations, shared among all VUs, instead of running for a duration; also -i
@@ -140,7 +140,7 @@ impl LoadArgs {
         thresholds
     }
 
-    /// The arrival rate for a URL or a test file, where `--rps` is an alias of `--rate`.
+    /// The value of `--rps` or `--rate`. They differ unless an iteration is one request.
     pub(crate) const fn rate(&self) -> Option<&String> {
         match &self.rps {
             Some(rps) => Some(rps),

@@ -6,13 +6,11 @@ use hyperscale_yaml::{Diagnostic, Severity};
 
 use crate::flags::load::LoadArgs;
 
-/// Returns a warning if `--rps`, `--requests`, or `-n` sets the load, and an iteration may not be
+/// Returns a warning if `--requests` or `-n` sets the load, and an iteration may not be
 /// one request. It suggests the value that gives the intended number of requests.
 pub(super) fn alias_warning(test: &Test, args: &LoadArgs) -> Option<Diagnostic> {
-    // For a script, `--rps` does limit requests.
-    let rps = args.rps.as_deref().filter(|_| test.script.is_none());
     // `iterations_alias` is set if the user has spelled `--iterations` as `--requests` or `-n`.
-    let alias = if rps.is_some() { "--rps" } else { args.iterations_alias? };
+    let alias = args.iterations_alias?;
 
     // The load flags apply to a workflow that `--workflow` selects and that does not just run once.
     let selected = &args.adjust.workflows;
@@ -28,20 +26,15 @@ pub(super) fn alias_warning(test: &Test, args: &LoadArgs) -> Option<Diagnostic> 
         if alias == "-n" {
             return None;
         }
-        let flag = if rps.is_some() { "--rate" } else { "--iterations" };
-        format!(
-            "the test's code may send several requests in each; divide the value by their number, \
-             and give the result to {flag}"
-        )
+        "the test's code may send several requests in each; divide the value by their number, and \
+         give the result to --iterations"
+            .to_owned()
     } else {
         let requests = iteration.requests();
         if requests <= 0.0 || (requests - 1.0).abs() < 1e-3 {
             return None;
         }
-        let advice = match rps {
-            Some(rate) => rate_advice(rate, requests)?,
-            None => total_advice(args.iterations?, requests),
-        };
+        let advice = total_advice(args.iterations?, requests);
         let about = if iteration.is_exact { "" } else { "about " };
         format!(
             "each iteration of `{}` sends {about}{} requests, which makes {about}{advice}",
@@ -58,18 +51,6 @@ pub(super) fn alias_warning(test: &Test, args: &LoadArgs) -> Option<Diagnostic> 
         // This names a topic of `hyperscale reference`.
         link: Some("load"),
     })
-}
-
-/// Keeps the unit of `rate`, which the flag's parser has already checked.
-fn rate_advice(rate: &str, requests_per_iteration: f64) -> Option<String> {
-    let (number, unit) = rate.split_once('/')?;
-    let wanted: f64 = number.parse().ok()?;
-
-    let sent = rounded(wanted * requests_per_iteration);
-    let iterations = rounded(wanted / requests_per_iteration);
-    Some(format!(
-        "{sent} requests/{unit}; for {wanted} requests/{unit}, write --rate {iterations}/{unit}"
-    ))
 }
 
 #[expect(clippy::cast_precision_loss, reason = "an estimate")]
@@ -117,18 +98,13 @@ mod tests {
     fn aliases_that_promise_requests_get_the_real_number_and_the_flag_to_write() {
         let three = "{ get: /a }, { get: /b }, { get: /c }";
 
-        assert_eq!(
-            warnings(three, "--rps 30"),
-            "--rps counts iterations, and each iteration of `w` sends 3 requests, which makes \
-             90 requests/s; for 30 requests/s, write --rate 10/s"
-        );
         for flags in ["-n 100", "-n100", "--requests 100", "--requests=100"] {
             let warning = warnings(three, flags);
             assert!(warning.ends_with("300 in all; for 99, write --iterations 33"), "{warning}");
         }
-        for flags in ["--rate 30", "--iterations 100", "-i 100", "--rps 30 --smoke"] {
+        for flags in ["--rate 30", "--iterations 100", "-i 100", "--rps 30"] {
             assert_eq!(warnings(three, flags), "", "{flags}");
         }
-        assert_eq!(warnings("{ get: /a }", "--rps 30"), "");
+        assert_eq!(warnings("{ get: /a }", "-n 100"), "");
     }
 }

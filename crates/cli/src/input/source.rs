@@ -7,6 +7,7 @@
 mod against;
 mod from_url;
 mod load_flags;
+mod request_rate;
 mod settings;
 mod test_file;
 mod variables;
@@ -22,7 +23,7 @@ use hyperscale_runner::exit::Failure;
 use hyperscale_yaml::{Compiled, is_k6_script};
 
 use self::from_url::{compile_url, compile_url_list, is_url_list};
-use self::load_flags::{has_load_flags, load_override, replaced_load_warning};
+use self::load_flags::{has_load_flags, load_overrides, replaced_load_warning};
 pub(crate) use self::settings::parse_headers;
 use self::settings::{TestKind, setting_overrides};
 pub(crate) use self::test_file::{TestFile, is_test_run};
@@ -52,11 +53,8 @@ pub(crate) fn load_test(source: &str, args: &LoadArgs) -> Result<Test, Failure> 
 
 /// Compiles a test for one build of its target.
 fn compile_build(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
-    if args.locust != LocustfileArgs::default() && !is_locustfile(source) {
-        let message = "--host and --spawn-rate are for locustfiles; other tests have \
-                       --set target=URL, and --stage 30s:20 for a ramp; to name the machines \
-                       for --on ssh, use --hosts";
-        return Err(Failure::invalid(message));
+    if !is_locustfile(source) {
+        refuse_locust_flags(source, args)?;
     }
 
     let mut test = match as_url(source) {
@@ -79,6 +77,29 @@ fn compile_build(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
     name_partial_run(&mut test.compiled.plan, args);
     record_late_changes(&mut test.compiled.plan, args);
     Ok(test)
+}
+
+fn refuse_locust_flags(source: &str, args: &LoadArgs) -> Result<(), Failure> {
+    let LocustfileArgs { host, spawn_rate, for_locust } = &args.locust;
+    let is_script = hyperscale_loader::is_script(source) || args.runner.is_some();
+
+    let message = if host.is_some() {
+        let advice = if is_script {
+            "a script has its own URLs, and reads an address such as -e BASE_URL=URL from `__ENV`"
+        } else {
+            "to replace the target of this test, use --set target=URL"
+        };
+        format!(
+            "--host is for locustfiles; {advice}; to name the machines for --on ssh, use --hosts"
+        )
+    } else if spawn_rate.is_some() {
+        "--spawn-rate is for locustfiles; other tests have --stage 30s:20 for a ramp".to_owned()
+    } else if !for_locust.is_empty() {
+        "the arguments after `--` are for locustfiles".to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(Failure::invalid(message))
 }
 
 /// Applies the flags that change how a run is measured and evaluated.
@@ -231,7 +252,7 @@ fn compile_yaml(source: &str, file: &TestFile, args: &LoadArgs) -> Result<Compil
     }
 
     // The file's load supplies the values that the flags leave open.
-    sets.push(load_override(&written, args)?);
+    sets.extend(load_overrides(&written, args)?);
     // Data files can be large, and are about to be read again.
     drop(written.blobs);
 
@@ -246,6 +267,9 @@ fn compile_yaml(source: &str, file: &TestFile, args: &LoadArgs) -> Result<Compil
 
 #[cfg(test)]
 mod flag_tests;
+
+#[cfg(test)]
+mod override_tests;
 
 #[cfg(test)]
 mod tests;

@@ -67,7 +67,7 @@ fn compile(source: &str, flags: &[&str]) -> Result<Compiled, Failure> {
     Ok(test.compiled)
 }
 
-fn compile_file(name: &str, text: &str, flags: &[&str]) -> Result<Compiled, Failure> {
+pub(super) fn compile_file(name: &str, text: &str, flags: &[&str]) -> Result<Compiled, Failure> {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join(name);
     std::fs::write(&path, text).unwrap();

@@ -6,13 +6,14 @@ use std::path::Path;
 use hyperscale_import::UrlList;
 use hyperscale_plan::limits::DATA_BYTES_MAX;
 use hyperscale_plan::redact_credentials;
+use hyperscale_protocol_http::{CREDENTIAL_ORIGINS_KEY, is_public_header};
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_yaml::{Compiled, Diagnostic, Diagnostics, Severity};
 use serde_json::{Value, json};
 use url::Url;
 
 use super::load_flags::load_for_url;
-use super::settings::{TestKind, settings_from_flags};
+use super::settings::{TestKind, parse_headers, setting_overrides};
 use super::test_file::{AUTH_VARIABLE, TestFile};
 use crate::flags::load::LoadArgs;
 use crate::input::basic_auth::AuthenticatedUrl;
@@ -53,13 +54,13 @@ pub(super) fn compile_url_list(
     let invalid = |error: &dyn std::error::Error| Failure::caused(Exit::Invalid, source, error);
     let bytes = file.read_whole(source, DATA_BYTES_MAX)?;
     let text = hyperscale_charset::decode_or_guess(&bytes).map_err(|error| invalid(&error))?;
-    let list = UrlList::parse(&text.with_line_feeds()).map_err(|error| invalid(&error))?;
+    let mut list = UrlList::parse(&text.with_line_feeds()).map_err(|error| invalid(&error))?;
 
     let mut step = json!({ "name": "${urls.name}", "http": { "method": "${urls.method}", "url": "${urls.url}" } });
     if let Some(body) = &args.body {
         add_body(&mut step, body, &args.headers)?;
     }
-    let mut test = settings_from_flags(TestKind::Url, args)?;
+    let mut test = json!({});
     test["name"] = json!(
         Path::new(source)
             .file_stem()
@@ -68,23 +69,60 @@ pub(super) fn compile_url_list(
     );
     test["data"] = json!({ "urls": { "csv": URL_TABLE, "delimiter": "," } });
     test["workflows"] = json!({ "main": { "load": load_for_url(args)?, "steps": [step] } });
-    match &list.target {
-        Some(target) => test["target"] = json!(target),
-        None if args.sets.iter().any(|set| set.starts_with("target=")) => {}
-        None => {
-            return Err(Failure::invalid(format!("{source} has only paths; add --set target=URL")));
-        }
+    settle_target(source, &mut list, args)?;
+    if let Some(target) = &list.target {
+        test["target"] = json!(target);
     }
 
-    if args.auth.is_some() && list.origins().len() > 1 {
-        let message =
-            format!("--auth would send its password to all the hosts of {source}; split the file");
-        return Err(Failure::invalid(message));
-    }
     let token =
         AuthenticatedUrl::of("http://host", args.auth.as_deref()).map_err(Failure::invalid)?.token;
     let table = (URL_TABLE.to_owned(), list.to_table(&method_of(args)).into_bytes());
     compile_generated(test, source, token, vec![table], args)
+}
+
+/// The last value of `--set target=`.
+fn new_target(args: &LoadArgs) -> Option<&str> {
+    args.sets.iter().rev().find_map(|set| set.strip_prefix("target="))
+}
+
+/// Decides whether the most frequent origin of a list is its target, which gets the credentials and
+/// which a new target replaces. Refuses the flags that would depend on a guess.
+fn settle_target(source: &str, list: &mut UrlList, args: &LoadArgs) -> Result<(), Failure> {
+    let origins = Vec::from_iter(list.origins().into_keys());
+    if origins.is_empty() && new_target(args).is_none() {
+        return Err(Failure::invalid(format!("{source} has only paths; add --set target=URL")));
+    }
+    if origins.len() < 2 {
+        return Ok(());
+    }
+
+    let several = format!("{source} has several origins ({})", origins.join(", "));
+    if new_target(args).is_some() {
+        return Err(Failure::invalid(format!(
+            "{several}, and a new target would replace only one of them; split the file"
+        )));
+    }
+
+    // If the list does not begin with that origin, it may be a CDN, which must get no credentials.
+    let sets = |path: &str| args.sets.iter().any(|set| set.starts_with(path));
+    let has_credentials = args.auth.is_some()
+        || parse_headers(&args.headers)?.iter().any(|(name, _)| !is_public_header(name))
+        || ["defaults.auth", "defaults.headers", "defaults="].into_iter().any(sets);
+    if !has_credentials || list.begins_with_target() {
+        return Ok(());
+    }
+    if !sets(CREDENTIAL_ORIGINS_KEY) {
+        return Err(Failure::invalid(format!(
+            "{several}; name the one that gets the credentials with --set {CREDENTIAL_ORIGINS_KEY}=ORIGIN"
+        )));
+    }
+    if list.has_paths() {
+        return Err(Failure::invalid(format!(
+            "{several}, so it is not clear where its paths go; write them as whole URLs"
+        )));
+    }
+    list.target = None;
+    Ok(())
 }
 
 /// `auth_token` has the credentials for basic authentication, and `files` the generated data.
@@ -96,14 +134,17 @@ fn compile_generated(
     args: &LoadArgs,
 ) -> Result<Compiled, Failure> {
     if auth_token.is_some() {
-        add_basic_auth(&mut test)?;
+        add_basic_auth(&mut test, args)?;
     }
 
     // JSON is valid YAML, so the usual compiler can read it.
     let mut file = TestFile::of_text(&test.to_string(), source, Path::new("."));
     file.auth_token = auth_token;
     file.generated_files = files;
-    let mut compiled = file.compile_with(&args.overrides(), args, flag_errors)?;
+    // The flags stay overrides, so that the compiler knows that their values come from outside.
+    let mut sets = setting_overrides(TestKind::Url, args)?;
+    sets.extend(args.overrides());
+    let mut compiled = file.compile_with(&sets, args, flag_errors)?;
 
     hide_generated_file(&mut compiled, source);
     compiled.warnings.extend(untyped_body_warning(args));
@@ -119,12 +160,17 @@ fn generate_test(source: &str, args: &LoadArgs) -> Result<Value, Failure> {
     let step = request_step(source, url.path(), args)?;
 
     // The name includes the port, so that the history keeps the servers on one host apart.
-    let port = url.port().map_or_else(String::new, |port| format!(":{port}"));
-    let name = format!("{}{port}", url.host_str().unwrap_or("target"));
+    let tested = new_target(args).and_then(|target| Url::parse(target).ok());
+    let tested = tested.as_ref().unwrap_or(&url);
+    let port = tested.port().map_or_else(String::new, |port| format!(":{port}"));
+    let name = format!("{}{port}", tested.host_str().unwrap_or("target"));
 
-    let mut test = settings_from_flags(TestKind::Url, args)?;
-    test["name"] = json!(name);
-    test["workflows"] = json!({ "main": { "load": load, "steps": [step] } });
+    let mut test =
+        json!({ "name": name, "workflows": { "main": { "load": load, "steps": [step] } } });
+    // A new target then moves the URL, as it does in a test file.
+    if new_target(args).is_some() {
+        test["target"] = json!(url.origin().ascii_serialization());
+    }
     Ok(test)
 }
 
@@ -171,15 +217,14 @@ fn add_body(step: &mut Value, body: &str, headers: &[String]) -> Result<(), Fail
 }
 
 /// Sends the credentials as a secret, which keeps them out of the plan and of all results.
-fn add_basic_auth(test: &mut Value) -> Result<(), Failure> {
-    let header = &mut test["defaults"]["headers"]["authorization"];
-    if !header.is_null() {
+fn add_basic_auth(test: &mut Value, args: &LoadArgs) -> Result<(), Failure> {
+    if parse_headers(&args.headers)?.iter().any(|(name, _)| name == "authorization") {
         let message =
             "basic authentication and an `authorization` header exclude each other; use either";
         return Err(Failure::invalid(message));
     }
 
-    *header = json!("Basic ${secrets.basic_auth}");
+    test["defaults"]["headers"]["authorization"] = json!("Basic ${secrets.basic_auth}");
     test["secrets"] = json!({ "basic_auth": { "env": AUTH_VARIABLE } });
     Ok(())
 }

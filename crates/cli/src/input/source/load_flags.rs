@@ -3,11 +3,12 @@
 //!
 //! Loads are written as JSON, which the compiler reads as YAML.
 
-use hyperscale_plan::{Load, Plan, Workflow};
+use hyperscale_plan::{Load, LoadKind, Plan, Workflow};
 use hyperscale_runner::exit::Failure;
 use hyperscale_yaml::{Compiled, Diagnostic, Severity};
 use serde_json::{Value, json};
 
+use super::request_rate::iteration_rate;
 use crate::flags::load::LoadArgs;
 
 /// The defaults of `--vus` and `--duration` for a URL.
@@ -15,6 +16,14 @@ const URL_VUS_DEFAULT: u32 = 10;
 const URL_DURATION_DEFAULT: &str = "10s";
 
 const ITERATIONS_WITH_RATE: &str = "--iterations and --rate exclude each other; use either";
+
+/// Refuses two rates, of which one would be ignored.
+fn refuse_two_rates(args: &LoadArgs) -> Result<(), Failure> {
+    if args.rate.is_some() && args.rps.is_some() {
+        return Err(Failure::invalid("--rps and --rate exclude each other; use either"));
+    }
+    Ok(())
+}
 
 pub(super) fn has_load_flags(args: &LoadArgs) -> bool {
     args.vus.is_some()
@@ -24,8 +33,9 @@ pub(super) fn has_load_flags(args: &LoadArgs) -> bool {
         || !args.script.stages.is_empty()
 }
 
-/// Returns the `load` of the test that is generated for a URL.
+/// Returns the `load` of the test that is generated for a URL. Each iteration is one request.
 pub(super) fn load_for_url(args: &LoadArgs) -> Result<Value, Failure> {
+    refuse_two_rates(args)?;
     if let Some(load) = ramping_load(args)? {
         return Ok(load);
     }
@@ -46,13 +56,14 @@ pub(super) fn load_for_url(args: &LoadArgs) -> Result<Value, Failure> {
     }
 }
 
-/// Converts the load flags into a `PATH=VALUE` override for the compiled `file`, whose own load
+/// Converts the load flags into `PATH=VALUE` overrides for the compiled `file`, whose own load
 /// supplies the values that the flags leave open.
-pub(super) fn load_override(file: &Compiled, args: &LoadArgs) -> Result<String, Failure> {
+pub(super) fn load_overrides(file: &Compiled, args: &LoadArgs) -> Result<Vec<String>, Failure> {
+    refuse_two_rates(args)?;
     let workflow = workflow_to_change(&file.plan, &args.adjust.workflows)?;
     let path = format!("workflows.{}.load", workflow.name);
     if let Some(load) = ramping_load(args)? {
-        return Ok(format!("{path}={load}"));
+        return Ok(vec![format!("{path}={load}")]);
     }
 
     // The duration of the file's load is the sum of its stages if it is a ramp, and its
@@ -63,11 +74,16 @@ pub(super) fn load_override(file: &Compiled, args: &LoadArgs) -> Result<String, 
     };
     let vus = args.vus.unwrap_or_else(|| workflow.load.vus_max().max(1));
 
-    let load = match (args.iterations, args.rate()) {
+    let rate = match &args.rps {
+        Some(rps) => Some(iteration_rate(rps, workflow)?),
+        None => args.rate.clone(),
+    };
+
+    let load = match (args.iterations, rate) {
         (Some(_), Some(_)) => return Err(Failure::invalid(ITERATIONS_WITH_RATE)),
         (Some(total), None) => shared_iterations(total, vus, Some(&duration)),
         (None, Some(rate)) => {
-            let mut load = arrival_rate(rate, &duration);
+            let mut load = arrival_rate(&rate, &duration);
             if workflow.load.is_poisson() {
                 load["distribution"] = json!("poisson");
             }
@@ -79,13 +95,26 @@ pub(super) fn load_override(file: &Compiled, args: &LoadArgs) -> Result<String, 
             }
             load
         }
-        (None, None) if args.vus.is_some() => {
+        (None, None) if args.vus.is_some() && workflow.load.kind() != LoadKind::Arrivals => {
             json!({ "executor": "constant-vus", "vus": vus, "duration": duration })
         }
-        // `--duration` alone keeps the executor.
-        (None, None) => return Ok(format!("{path}.{}={duration}", duration_key(workflow, &path)?)),
+        (None, None) => return overrides_within_load(workflow, &path, args),
     };
-    Ok(format!("{path}={load}"))
+    Ok(vec![format!("{path}={load}")])
+}
+
+/// Applies `--duration` and `--vus` to a load that keeps its executor. Under a rate, `--vus` is a
+/// limit, because VUs without a rate would send as fast as they can.
+fn overrides_within_load(
+    workflow: &Workflow,
+    path: &str,
+    args: &LoadArgs,
+) -> Result<Vec<String>, Failure> {
+    let mut sets = Vec::from_iter(args.vus.map(|vus| format!("{path}.max_vus={vus}")));
+    if let Some(duration) = &args.duration {
+        sets.push(format!("{path}.{}={duration}", duration_key(workflow, path)?));
+    }
+    Ok(sets)
 }
 
 /// Returns the workflow that the load flags apply to. There must be exactly one among those that
@@ -133,12 +162,14 @@ fn duration_key(workflow: &Workflow, path: &str) -> Result<&'static str, Failure
         _ if load.recording().is_some() => Err(Failure::invalid(format!(
             "the rows of `{name}` decide its duration; change it with --set {path}.speed=2"
         ))),
-        Load::RampingVus { .. } | Load::RampingArrivalRate { .. } => {
-            Err(Failure::invalid(format!(
-                "--duration alone cannot change the stages of `{name}`; give --vus or --rate as well, \
-                 or override {path}.stages"
-            )))
-        }
+        Load::RampingVus { .. } => Err(Failure::invalid(format!(
+            "--duration alone cannot change the stages of `{name}`; give --vus or --rate as well, \
+             or override {path}.stages"
+        ))),
+        Load::RampingArrivalRate { .. } => Err(Failure::invalid(format!(
+            "--duration cannot change the stages of `{name}`; give --rate as well, or override \
+             {path}.stages"
+        ))),
     }
 }
 

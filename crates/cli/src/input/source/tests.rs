@@ -59,7 +59,7 @@ fn flags_keep_the_distribution_or_say_that_it_is_left_out() {
     let test = TWO.replace("vus: 50", "rate: 10/s, distribution: poisson");
 
     let faster = compiled(&test, &["--rate", "20/s"]).unwrap();
-    let looping = compiled(&test, &["--vus", "5"]).unwrap();
+    let looping = compiled(&test, &["--stage", "10s:5"]).unwrap();
 
     assert!(faster.plan.workflows[1].load.is_poisson());
     assert_eq!(faster.warnings, []);
