@@ -53,6 +53,7 @@ mod locustfiles;
 mod machines;
 mod managers;
 mod many_vus;
+mod origins;
 mod others;
 mod overload;
 mod packages;
