@@ -353,6 +353,8 @@ impl RoleOpener<'_> {
 
         // Address files (`@FILE`) do not parse as rules.
         targets.nodes.extend(config.other_nodes().filter_map(|address| address.parse().ok()));
+        // A rule covers one address, but a node of this machine may listen on all of them.
+        targets.cluster.add(config.other_nodes().filter_map(|address| address.parse().ok()));
         targets
     }
 

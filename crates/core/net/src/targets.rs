@@ -11,6 +11,7 @@
 //! 3. Link-local addresses and the cluster's own ports are denied.
 //! 4. Any other target is allowed, unless `--allow-target` is set and does not name it.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -64,10 +65,12 @@ impl Addresses {
 
     fn contains(&self, ip: IpAddr, port: u16) -> bool {
         let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        // Nodes of this machine may be known by another of its addresses.
-        all.iter()
-            .filter(|known| known.port() == port)
-            .any(|known| known.ip() == ip || (known.ip().is_loopback() && is_this_machine(ip)))
+        // A node of this machine is known by one of its addresses, but may listen on any other.
+        let is_local = LazyCell::new(|| is_this_machine(ip));
+        all.iter().filter(|known| known.port() == port).any(|known| {
+            let known = known.ip().to_canonical();
+            known == ip || (*is_local && is_this_machine(known))
+        })
     }
 }
 
@@ -229,6 +232,21 @@ mod tests {
             assert!(!is_allowed(&targets, host, address), "{host} at {address}");
         }
         for address in ["127.0.0.1:80", "10.0.0.5:80", "192.0.2.1:7780"] {
+            assert!(is_allowed(&targets, "x", address), "{address}");
+        }
+    }
+
+    #[test]
+    fn a_node_of_this_machine_is_denied_on_every_address_of_the_machine() {
+        // The unspecified address stands for any that is local, and is not a loopback address.
+        let targets = Targets::default();
+        let said = ["0.0.0.0:7780", "[::ffff:192.0.2.7]:7781"];
+        targets.cluster.add(said.map(|address| address.parse().unwrap()));
+
+        for address in ["127.0.0.1:7780", "127.0.0.9:7780", "[::1]:7780", "192.0.2.7:7781"] {
+            assert!(!is_allowed(&targets, "x", address), "{address}");
+        }
+        for address in ["192.0.2.1:7780", "127.0.0.1:7781"] {
             assert!(is_allowed(&targets, "x", address), "{address}");
         }
     }

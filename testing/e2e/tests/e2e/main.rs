@@ -55,6 +55,7 @@ mod managers;
 mod many_vus;
 mod others;
 mod overload;
+mod own_ports;
 mod packages;
 mod page_modules;
 mod pages;

@@ -313,6 +313,7 @@ impl ManagerHost {
 
     fn on_link_up(&mut self, now: Time, peer: &Hello) {
         self.links.advertise_managers(peer.node);
+        self.links.introduce_neighbors(peer.node);
 
         let input = match peer.role {
             Role::Gate => Input::GateConnected { gate: peer.node },

@@ -66,6 +66,8 @@ struct OpenLink {
     incarnation: Incarnation,
     /// The advertised address of a manager or a gate.
     address: Option<SocketAddr>,
+    /// The address from which the peer has connected; `None` within a process.
+    ip: Option<IpAddr>,
     /// The addresses at which the peer's process listens.
     listens: BTreeSet<SocketAddr>,
     outbox: Outbox,
@@ -184,7 +186,7 @@ impl Links {
         self.reserve_id(node, role);
 
         // A node may reconnect before its old link times out; the new link wins.
-        let link = OpenLink { role, certificate, incarnation, address, listens, outbox };
+        let link = OpenLink { role, certificate, incarnation, address, ip, listens, outbox };
         if let Some(old) = self.up.insert(node, link) {
             old.outbox.close();
             self.observer.decrement(Count::linked(role));
@@ -468,6 +470,26 @@ impl Links {
             if up.role != Role::Manager && (is_broadcast || node == new) {
                 self.send(node, &message);
             }
+        }
+    }
+
+    /// Lets a new worker and the other workers of its machine know each other's ports. Telling all
+    /// workers would take a message for each pair of them.
+    pub(crate) fn introduce_neighbors(&self, new: NodeId) {
+        let Some(link) = self.up.get(&new).filter(|link| link.role == Role::Worker) else { return };
+        let to_protect = |protected| Message::Managers { addresses: BTreeMap::new(), protected };
+
+        let mut of_neighbors = BTreeSet::new();
+        for (&node, other) in &self.up {
+            if node != new && other.role == Role::Worker && other.ip == link.ip {
+                of_neighbors.extend(&other.listens);
+                if !link.listens.is_empty() {
+                    self.send(node, &to_protect(link.listens.clone()));
+                }
+            }
+        }
+        if !of_neighbors.is_empty() {
+            self.send(new, &to_protect(of_neighbors));
         }
     }
 
