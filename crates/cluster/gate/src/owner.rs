@@ -31,6 +31,7 @@ mod last_active;
 mod live_view;
 mod loading;
 mod loss;
+mod lost_rows;
 mod parts;
 mod periods;
 mod placement_notes;

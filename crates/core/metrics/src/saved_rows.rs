@@ -29,6 +29,9 @@ pub struct RowBatch {
     pub left_out: u64,
     /// Number of rows in which a secret has changed a saved value.
     pub masked: u64,
+    /// Set if the gate has removed the rows, because the reader may not see them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_withheld: bool,
 }
 
 impl RowBatch {
@@ -38,7 +41,27 @@ impl RowBatch {
     /// Creates a batch without rows.
     #[must_use]
     pub const fn new(destination: RowDestination) -> Self {
-        Self { destination, worker: String::new(), lines: String::new(), left_out: 0, masked: 0 }
+        Self {
+            destination,
+            worker: String::new(),
+            lines: String::new(),
+            left_out: 0,
+            masked: 0,
+            is_withheld: false,
+        }
+    }
+
+    /// Whether these are the rows of `save` steps.
+    #[must_use]
+    pub const fn has_values(&self) -> bool {
+        matches!(self.destination, RowDestination::Values(_))
+    }
+
+    /// A batch that counts all of these rows as left out.
+    #[must_use]
+    pub fn without_rows(&self) -> Self {
+        let left_out = self.left_out.saturating_add(self.lines.lines().count() as u64);
+        Self { left_out, ..Self::new(self.destination.clone()) }
     }
 
     /// Adds these rows to a window's batches, none of which grows beyond [`Self::BYTES_MAX`].

@@ -263,6 +263,16 @@ fn visit_subexpressions<'p>(expr: &'p Expr, visit: &mut impl FnMut(&'p Expr)) {
     expr.children().into_iter().for_each(|child| visit_subexpressions(child, visit));
 }
 
+impl Workflow {
+    /// Whether it has a `save` step.
+    #[must_use]
+    pub fn saves_rows(&self) -> bool {
+        let mut has_save = false;
+        steps(self, &mut |step| has_save |= matches!(step.action, Action::Save(_)));
+        has_save
+    }
+}
+
 impl Plan {
     /// The files to which steps save rows, each listed once.
     #[must_use]

@@ -1,5 +1,7 @@
 //! A result without its bulk, for when the whole one cannot be kept.
 
+use hyperscale_metrics::RowBatch;
+
 use crate::charts::Charts;
 use crate::period::PeriodStats;
 use crate::result::{JobResult, SeriesPoint};
@@ -23,6 +25,7 @@ impl JobResult {
             .into_iter()
             .filter_map(|(from, to)| one_point(&PeriodStats::in_range(&self.series, from, to)));
 
+        let saved_values = self.saved_rows.iter().filter(|batch| batch.has_values());
         Self {
             format: self.format,
             written_by: self.written_by.clone(),
@@ -39,7 +42,7 @@ impl JobResult {
             charts: Charts { datacenters: self.charts.datacenters.clone(), windows: Vec::new() },
             target_metrics: None,
             screenshots: Vec::new(),
-            saved_rows: Vec::new(),
+            saved_rows: saved_values.map(RowBatch::without_rows).collect(),
             failing_trial: None,
         }
     }

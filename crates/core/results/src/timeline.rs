@@ -25,6 +25,7 @@
 //! unless their names say otherwise.
 
 use std::cell::OnceCell;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyperscale_metrics::{Account, LoadCause};
@@ -154,15 +155,17 @@ impl<'a> Timeline<'a> {
         self.facts.measured.unfinished().filter(is_running).collect()
     }
 
-    /// Whether an attempt was lost before its last window. If only its last iterations were
-    /// running, this leaves no gap.
+    /// The workflows with an attempt that was lost before its last window. If only its last
+    /// iterations were running, this leaves no gap.
     #[must_use]
-    pub fn has_lost_metrics(&self) -> bool {
+    pub fn workflows_with_lost_metrics(&self) -> BTreeSet<WorkflowIndex> {
         use LoadCause::{CoreLost, NoProgress, WorkerLost};
 
         let closed = self.facts.early_ends();
-        let mut unfinished = self.facts.measured.unfinished();
-        unfinished.any(|id| matches!(closed.get(&id), Some(WorkerLost | CoreLost | NoProgress)))
+        let unfinished = self.facts.measured.unfinished();
+        let lost = unfinished
+            .filter(|id| matches!(closed.get(id), Some(WorkerLost | CoreLost | NoProgress)));
+        lost.map(|id| id.shard.workflow).collect()
     }
 
     /// The workflow with the least overlap in time between its datacenters.

@@ -118,3 +118,31 @@ workflows:
     world.run(["results", job, &gate, "--out=saved=."]).expect(0);
     assert_eq!(json_lines(&world, "ids.jsonl"), rows);
 }
+
+#[cfg(unix)]
+#[test]
+fn a_lost_worker_fails_a_test_that_saves_rows() {
+    let world = World::new().with_missing_load();
+    let target = world.target();
+    let (control, mut workers) = world.system(2);
+    let test = "
+workflows:
+  orders:
+    load: { rate: 40/s, duration: 4s }
+    steps:
+      - get: /
+      - save: { file: ids.csv, values: vu.iteration }
+";
+    world.write("test.yaml", format!("target: {}{test}", target.url("")));
+    world.write("ids.csv", "old");
+    let client =
+        world.start(["submit", "test.yaml", "--watch", "--workers=2", "--gate", &control.api]);
+
+    target.until_counted(20);
+    workers[0].kill();
+
+    let ended = client.end(hyperscale_testkit::WITHIN);
+    ended.expect(99);
+    assert!(ended.stdout.contains("all rows that orders saved"), "{ended}");
+    assert_eq!(world.read("ids.csv"), "old");
+}

@@ -23,7 +23,7 @@ use crate::owner::attachments::MissingAttachments;
 use crate::owner::final_metrics::FinalMetrics;
 use crate::owner::iteration_counters::{collect_warnings, evaluation_failure};
 use crate::owner::thresholds::{FinalEvaluation, cause_of_lost_metrics, is_interrupted};
-use crate::owner::{OwnedJob, millis};
+use crate::owner::{OwnedJob, lost_rows, millis};
 use crate::replicas::Replication;
 use crate::reply::{Reply, RequestId};
 use crate::state::{DirectionEnd, Job, LeftOut, PartEnd};
@@ -137,10 +137,11 @@ impl OwnedJob {
         let timeline = self.timeline(state, elapsed, progress);
 
         let gaps = timeline.gaps(&|worker| names.of(worker));
+        let unreported = timeline.workflows_with_lost_metrics();
         let is_partial = is_incomplete
             || !state.left_out.is_empty()
             || !gaps.is_empty()
-            || timeline.has_lost_metrics()
+            || !unreported.is_empty()
             || state.part_ends().any(|end| end.is_missing);
 
         let clock = timeline.clock().clone();
@@ -169,6 +170,10 @@ impl OwnedJob {
             // because it sent no request.
             self.add_load_failures(&metrics.totals, &unjudged, &accounts);
             self.thresholds.extend(evaluation_failure(&self.plan, &metrics.totals));
+        }
+        if self.cut_short.is_none() {
+            let rows = self.statistics.saved_rows.batches();
+            self.thresholds.extend(lost_rows::failures(&self.plan, rows, &accounts, &unreported));
         }
 
         let run = FinishedRun {
