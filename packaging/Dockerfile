@@ -15,6 +15,6 @@ VOLUME /var/lib/hyperscale
 # Gates answer there by default. Give managers and workers `--metrics 127.0.0.1:7780` to be checked
 # too, and commands that end, such as `run`, `--no-healthcheck`.
 HEALTHCHECK --interval=15s --timeout=5s --start-period=30s \
-    CMD ["/usr/bin/hyperscale", "ping", "http://127.0.0.1:7780/metrics"]
+    CMD ["/usr/bin/hyperscale", "ping", "http://127.0.0.1:7780/livez"]
 ENTRYPOINT ["/usr/bin/hyperscale"]
 CMD ["--help"]

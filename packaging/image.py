@@ -268,7 +268,7 @@ def settings(shared: list[Path], has_python: bool) -> Json:
         "Volumes": {DATA: {}},
         # Docker's extension; the Dockerfile explains it.
         "Healthcheck": {
-            "Test": ["CMD", PROGRAM, "ping", "http://127.0.0.1:7780/metrics"],
+            "Test": ["CMD", PROGRAM, "ping", "http://127.0.0.1:7780/livez"],
             "Interval": 15 * SECOND_NS,
             "Timeout": 5 * SECOND_NS,
             "StartPeriod": 30 * SECOND_NS,

@@ -90,6 +90,7 @@ remoteDatacenters: {}
 
 api:
   tls:
+    # Turn this off only if an ingress or a service mesh provides TLS. Otherwise, tokens cross the network unencrypted.
     enabled: true
     # More names or IP addresses for the generated certificate, besides those of the Service and `localhost`.
     hosts: []

@@ -55,6 +55,9 @@ services:
       hyperscale serve --init --roles gate,manager --name first --advertise first:7700
       --data-dir /data --write-join-token /join/token --api 0.0.0.0:7780 --health 127.0.0.1:7781
     environment:
+      # Docker's proxy publishes the API only on the host's loopback. To publish it to other
+      # machines, replace this with --api-certs, or put a TLS proxy in front.
+      HYPERSCALE_API_BEHIND_PROXY: "true"
       HYPERSCALE_TOKENS: admin:admin:${HYPERSCALE_TOKEN:?set it to a secret, such as the output of openssl rand -hex 24}
     ports:
       - 127.0.0.1:7780:7780

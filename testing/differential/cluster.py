@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from http.client import HTTPConnection
 from pathlib import Path
 
-from .processes import until
+from .processes import GATE_HEADERS, GATE_VARIABLES, until
 
 START_SECONDS = 60
 
@@ -24,7 +24,7 @@ class Cluster:
 @contextmanager
 def cluster(program: str, folder: Path, workers: int = 2, python: str | None = None) -> Iterator[Cluster]:
     """Starts a cluster, which can run locustfiles if it has `python`. The nodes see none of the caller's variables."""
-    env = {"PATH": os.defpath, "HOME": str(folder)}
+    env = {"PATH": os.defpath, "HOME": str(folder), **GATE_VARIABLES}
     if python:
         env.update(HYPERSCALE_ALLOW_PYTHON="true", HYPERSCALE_PYTHON=python)
     pids: dict[str, int] = {}
@@ -46,7 +46,7 @@ def cluster(program: str, folder: Path, workers: int = 2, python: str | None = N
 
         def ready() -> str | None:
             with closing(HTTPConnection(api, timeout=START_SECONDS)) as connection:
-                connection.request("GET", "/api/v1/datacenters")
+                connection.request("GET", "/api/v1/datacenters", headers=GATE_HEADERS)
                 response = connection.getresponse()
                 datacenters = json.load(response) if response.status == 200 else []
             return api if sum(each["free_cores"] for each in datacenters if each["is_fresh"]) == workers else None

@@ -8,12 +8,12 @@ from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
 from typing import Any, ClassVar
-from urllib.request import urlopen
+from urllib.request import Request, urlopen
 
 from .cluster import START_SECONDS
 from .daemons import Program, free_port
 from .options import program_path
-from .processes import output_of, until
+from .processes import GATE_HEADERS, GATE_VARIABLES, output_of, until
 
 LEASE_SECONDS = 5
 SHORT_LEASE = (f"--execution-lease={LEASE_SECONDS}s", "--renewal=500ms", "--leader-lease=1s")
@@ -73,7 +73,7 @@ class Nodes(ExitStack):
             name = f"gate-{number}"
             self.api_addresses[name] = self.reserve_address()
             flags = [f"--listen={address}", f"--api={self.api_addresses[name]}", "--api-rate=100", *gates, *joins]
-            self.start_node(Role.GATE, name, self.topology.datacenters[0], flags)
+            self.start_node(Role.GATE, name, self.topology.datacenters[0], flags, **GATE_VARIABLES)
 
         until("the cluster is ready", self.is_ready, START_SECONDS)
 
@@ -153,7 +153,7 @@ class Nodes(ExitStack):
     def get(self, route: str, gate: str | None = None) -> Any:
         """Reads from the API of `gate`, or of any gate that runs."""
         address = self.api_addresses[gate or max(self.api_addresses, key=self.is_running)]
-        with urlopen(f"http://{address}/api/v1/{route}", timeout=10) as response:
+        with urlopen(Request(f"http://{address}/api/v1/{route}", headers=GATE_HEADERS), timeout=10) as response:
             return json.load(response)
 
     def owning_gate(self) -> str:

@@ -69,12 +69,18 @@ class Process:
             cls.running.pop().kill()
 
 
+# Each node has a home directory of its own, so commands could not find a gate's local token.
+GATE_TOKEN = "differential-tests"
+GATE_VARIABLES = {"HYPERSCALE_TOKENS": f"local:admin:{GATE_TOKEN}"}
+GATE_HEADERS = {"authorization": f"Bearer {GATE_TOKEN}"}
+
+
 def clean_own_environment() -> None:
     """Keeps the user's proxies and Hyperscale settings away from this process and all that it starts."""
     for name in list(os.environ):
         if name.upper().startswith("HYPERSCALE_") or name.upper().endswith("_PROXY"):
             del os.environ[name]
-    os.environ.update(NO_COLOR="1", K6_NO_USAGE_REPORT="true")
+    os.environ.update(NO_COLOR="1", K6_NO_USAGE_REPORT="true", HYPERSCALE_TOKEN=GATE_TOKEN)
 
 
 def start_in(folder: Path, command: Command, variables: Mapping[str, str] | None = None) -> Process:

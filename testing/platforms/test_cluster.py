@@ -4,9 +4,12 @@ import json
 import re
 from contextlib import closing
 from http.client import HTTPConnection
+from pathlib import Path
 
 from .case import CANCELLED, SAVE_SUMMARY, SCRIPT_COUNTS, Case
 from .program import LIMIT_SECONDS, Process, Program
+
+TOKEN_LINE = re.compile(r"its token is in (.+)\n")
 
 
 class Cluster(Case):
@@ -20,6 +23,7 @@ class Cluster(Case):
         self.gate = self.start_node(self.cluster_program, "serve", *addresses, *settings)
         self.api_address = self.announced_address("API on http://")
         self.variables["HYPERSCALE_GATE"] = self.api_address
+        self.token_file = Path(self.gate.until("the token is written", lambda: TOKEN_LINE.search(self.gate.output))[1])
         self.add_worker(self.cluster_program, "native")
 
     def start_node(self, program: Program, *arguments: str) -> Process:
@@ -33,7 +37,8 @@ class Cluster(Case):
 
     def free_cores(self) -> int:
         with closing(HTTPConnection(self.api_address, timeout=LIMIT_SECONDS)) as connection:
-            connection.request("GET", "/api/v1/datacenters")
+            headers = {"authorization": f"Bearer {self.token_file.read_text().strip()}"}
+            connection.request("GET", "/api/v1/datacenters", headers=headers)
             response = connection.getresponse()
             datacenters = json.load(response) if response.status == 200 else []  # The gate may still be starting.
         return sum(int(datacenter["free_cores"]) for datacenter in datacenters if datacenter["is_fresh"])

@@ -62,6 +62,7 @@ const SETTINGS: &[Setting] = &[
     setting("voters", Kind::Text),
     setting("api", Kind::Text),
     setting("api_certs", Kind::Text),
+    setting("api_behind_proxy", Kind::Switch),
     setting("health", Kind::Text),
     setting("metrics", Kind::Text),
     setting("otlp_endpoint", Kind::Text),

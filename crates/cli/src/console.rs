@@ -14,3 +14,4 @@ pub(crate) mod style;
 pub(crate) mod summary;
 pub(crate) mod upload;
 pub(crate) mod usage;
+pub(crate) mod web_link;

@@ -107,11 +107,11 @@ export const signIn = source => refusal => new Promise(resolve => {
     isIn = false;
   const input = h("input", { type: "password", "aria-label": "Token", autocomplete: "off", oninput: event => (token = event.target.value) });
   async function enter() {
-    await source.act("login", { token });
+    await source.useToken(token.trim());
     isIn = true;
     resolve();
   }
-  const open = () => ask("Sign in", [h("p", "This gate needs an API token."), input], ["Sign in", enter])
+  const open = () => ask("Sign in", [h("p", "This gate needs an API token. A gate on your own machine has printed the path of a file with its token."), input], ["Sign in", enter])
     .addEventListener("close", () => isIn || report(refusal, ["Sign in", open]));
   open();
 });

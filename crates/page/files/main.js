@@ -5,10 +5,10 @@ import * as source from "./source.js";
 reportFailures();
 source.onSignIn(signIn(source));
 source.onOutdated?.(showOutdated);
-// `hyperscale run --open` gives the token behind the address, where no server and no log sees it.
+// `hyperscale serve` and `run --open` give the token behind the address, where no server and no log sees it.
 const [, token] = location.hash.match(/^#token=(.+)/) ?? [];
 if (token) {
-  await source.act("login", { token }).catch(report);
+  await source.useToken(token).catch(report);
   history.replaceState(null, "", location.pathname + location.search);
 }
 const { page: name } = document.body.dataset,

@@ -57,11 +57,20 @@ function scaleLoad(run, source) {
   ask("Scale the load", view.scales.map(slider), ["Scale", () => Object.keys(scale).length && act(run, source, "steer", { scale })]);
 }
 
+/**
+ * Downloads what the page has fetched. A plain link would lack the token.
+ * @param {Blob} content
+ * @param {string} name
+ */
+function save(content, name) {
+  Object.assign(document.createElement("a"), { href: URL.createObjectURL(content), download: name }).click();
+}
+
 function keep(run, source) {
   const { plan: { id }, view } = run,
     choice = (element, says) => h("li", element, h("span.quiet", " " + says)),
     button = (name, onclick, says) => choice(h("button.plain", { onclick }, h("b", name)), says),
-    file = (name, kind, download, says) => choice(h("a", { href: source.file(id, kind), download }, h("b", name)), says);
+    file = (name, kind, download, says) => button(name, async () => save(await source.file(id, kind), download), says);
   ask("Share or save", h("ul.choices",
     button("Copy the link", () => copy(location.href), "with the current range and filters"),
     isOver(view) && file("HTML file", "report", id + ".html", "this report as one file that works offline"),

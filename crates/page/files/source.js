@@ -2,6 +2,7 @@
 // run; latencies in ms; dates in ms since 1970; rates per second; shares from 0 to 1. Null is what is not known.
 
 import { Shaper } from "./shaper.js";
+import { storeToken, storedToken } from "./token.js";
 
 let signIn = null,
   signing = null; // One question for all that wait for its answer.
@@ -12,21 +13,32 @@ let tellOutdated = () => {};
 /** Has `tell` called after each read, with the reason why the gate's data may be outdated, or with null. */
 export const onOutdated = tell => (tellOutdated = tell);
 
-async function reach(path, options) {
-  const answer = await fetch(`/api/v1/${path}`, options).catch(() => null);
+async function reach(path, options, newToken) {
+  const token = newToken ?? storedToken(),
+    headers = { ...options?.headers, ...(token && { authorization: `Bearer ${token}` }) },
+    answer = await fetch(`/api/v1/${path}`, { ...options, headers }).catch(() => null);
   if (answer?.ok && !options?.method) tellOutdated(answer.headers?.get("hyperscale-outdated") ?? null);
   if (answer?.ok) return answer;
   if (!answer) throw new Error("No response from the gate.");
   const { detail } = await answer.json().catch(() => ({})),
     isPassing = [429, 502, 503, 504].includes(answer.status),
     refusal = Object.assign(new Error(detail ?? `${answer.status} ${answer.statusText}`), { isAnswer: true, isPassing });
-  if (answer.status !== 401 || path === "login") throw refusal;
+  if (answer.status !== 401 || newToken != null) throw refusal;
   await (signing ??= signIn(refusal).finally(() => (signing = null)));
   return reach(path, options);
 }
 const get = async path => (await reach(path)).json();
 
-/** Does something, and resolves once that is decided: `jobs/ID/steer`, `jobs/ID/cancel`, `login`. */
+/**
+ * Keeps a token for all later requests, if the gate accepts it.
+ * @param {string} token
+ */
+export async function useToken(token) {
+  await reach("datacenters", undefined, token);
+  storeToken(token);
+}
+
+/** Does something, and resolves once that is decided: `jobs/ID/steer`, `jobs/ID/cancel`. */
 export async function act(path, body, signal) {
   const headers = { "content-type": "application/json" },
     answer = await reach(path, { method: "POST", headers, body: JSON.stringify(body), signal });
@@ -259,8 +271,13 @@ async function* messages(body) {
   }
 }
 
-/** Where a run lies as a file: its `report` in HTML, or its `results` in JSON. */
-export const file = (id, kind) => `/api/v1/jobs/${id}/${kind}`;
+/**
+ * A run as a file: its `report` in HTML, or its `results` in JSON.
+ * @param {string} id
+ * @param {"report" | "results"} kind
+ * @returns {Promise<Blob>}
+ */
+export const file = async (id, kind) => (await reach(`jobs/${id}/${kind}`)).blob();
 
 /** The page of the trial of a search that failed. */
 export const failingTrial = id => "run.html?run=" + id;

@@ -145,6 +145,9 @@ spec:
           valueFrom: { fieldRef: { fieldPath: metadata.name } }
         - { name: HYPERSCALE_CONTAINER, value: "{{ $root.Release.Namespace }}/$(POD_NAME)/worker" }
         {{- end }}
+        {{- if and (eq $role "gate") (not $hasTls) }}
+        - { name: HYPERSCALE_API_BEHIND_PROXY, value: "true" }
+        {{- end }}
         {{- include "hyperscale.tokens" . | trim | nindent 8 }}
         {{- range $values.env }}
         {{- if hasKey . "value" }}

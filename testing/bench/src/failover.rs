@@ -3,7 +3,7 @@
 //! All nodes run on this machine, so the results reflect the timers: failure detection and
 //! takeover.
 
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::{BufRead as _, BufReader};
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -133,9 +133,7 @@ fn follow(
     let mut stream = TcpStream::connect(api)?;
     // Much longer than the interval between two views.
     stream.set_read_timeout(Some(Duration::from_secs(2)))?;
-    // `connection: close` makes an error response end at once, too.
-    let path = format!("/api/v1/jobs/{job}/events");
-    write!(stream, "GET {path} HTTP/1.1\r\nhost: {api}\r\nconnection: close\r\n\r\n")?;
+    http::send_get(&mut stream, &format!("/api/v1/jobs/{job}/events"))?;
     let mut lines = BufReader::new(stream).lines();
     while let Some(line) = lines.next().transpose()? {
         if stop.load(Ordering::Relaxed) || line.starts_with("event: problem") {

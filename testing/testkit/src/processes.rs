@@ -21,6 +21,7 @@ mod small_cluster;
 mod stalls;
 mod summary;
 mod times;
+mod tokens;
 mod turns;
 mod world;
 
@@ -37,4 +38,5 @@ pub use small_cluster::{LEASE, SmallCluster, pass};
 pub use stalls::StallWatch;
 pub use summary::{assert_kept, is_whole, outcomes, read_json, sums_up};
 pub use times::record_time;
+pub use tokens::{authorization_line, local_token};
 pub use world::World;

@@ -10,13 +10,14 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use hyperscale_api::{GATES_HEADER, OUTDATED_HEADER, Problem};
-use hyperscale_model::{ClientId, PriorityClass};
+use hyperscale_model::PriorityClass;
 use hyperscale_resilience::{Shed, ShedReason, Shedder};
 
 use crate::connections::Peer;
 use crate::limits::RateLimitKey;
 use crate::operations::Operation;
-use crate::{Access, Api, Caller, body, server};
+use crate::tokens::Authenticator;
+use crate::{Api, Caller, body, server};
 
 /// Middleware that runs the handler of an admitted request, and counts every response.
 pub(crate) async fn guard(
@@ -61,13 +62,9 @@ impl Api {
         // Rate limits never apply to health checks, to cancelling or steering a job, or to the
         // messages of a locustfile's coordinator.
         if operation.is_limited {
-            // All callers without a token have the same name, so their address tells them apart.
-            // `needs` is the required access, which is `None` for a public operation.
-            let has_token = operation.needs.is_some() && self.authenticator(request).needs_token();
-            let key = if has_token {
-                RateLimitKey::Client(caller.client.clone())
-            } else {
-                RateLimitKey::Address(address)
+            let key = match &caller {
+                Some(caller) => RateLimitKey::Client(caller.client.clone()),
+                None => RateLimitKey::Address(address),
             };
             self.check_rate_limit(key, operation.id)?;
         }
@@ -86,7 +83,9 @@ impl Api {
         // The class is the operation's priority when an overloaded gate refuses requests.
         let in_flight = self.shed_or_admit(operation.class)?;
 
-        request.extensions_mut().insert(caller);
+        if let Some(caller) = caller {
+            request.extensions_mut().insert(caller);
+        }
         Ok(in_flight)
     }
 
@@ -113,23 +112,23 @@ impl Api {
         }
     }
 
-    /// Identifies the caller, and checks that it has the access that the operation needs.
+    /// Identifies the caller, and checks that it has the access that the operation needs. A health
+    /// probe has no caller.
     fn authorize(
         &self,
         operation: &Operation,
         request: &Request,
         address: IpAddr,
-    ) -> Result<Caller, Problem> {
-        let Some(needed) = operation.needs else {
-            return Ok(Caller { client: ClientId::from("anonymous"), access: Access::View });
-        };
+    ) -> Result<Option<Caller>, Problem> {
+        let Some(needed) = operation.needs else { return Ok(None) };
 
-        let caller = self.authenticator(request).check(request.headers(), needed);
+        let authenticator = Authenticator { configured: &self.tokens, gate: Some(&self.gate) };
+        let caller = authenticator.check(request.headers(), needed);
         if caller.is_err() {
             // Failed attempts are rate-limited too, against token guessing.
             self.check_rate_limit(RateLimitKey::Address(address), "refused")?;
         }
-        caller
+        caller.map(Some)
     }
 
     /// Counts a request against the rate limit of one caller and operation.

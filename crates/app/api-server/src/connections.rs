@@ -203,7 +203,6 @@ impl Drop for Busy {
 pub(crate) struct Peer {
     pub(crate) address: IpAddr,
     pub(crate) connection: Arc<Connection>,
-    pub(crate) has_tls: bool,
     /// The connection has arrived at the gate's `--listen` address.
     pub(crate) is_port_for_nodes: bool,
 }

@@ -11,7 +11,7 @@ use axum::http::request::Parts;
 use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use hyperscale_api::{
-    Accepted, Cancellation, Directive, JobView, Login, NodeRef, Problem, RequestErrorKind, Resize,
+    Accepted, Cancellation, Directive, JobView, NodeRef, Problem, RequestErrorKind, Resize,
     Steering, Submission,
 };
 use hyperscale_gate::{Reply, Request as GateRequest};
@@ -21,7 +21,6 @@ use hyperscale_node::Component;
 use hyperscale_results::{Annotation, JobResult, RunOutcome, notes_as_events};
 use hyperscale_wire::StopMode;
 
-use crate::connections::Peer;
 use crate::query::is_set;
 use crate::submitted::MigratedPlan;
 use crate::{Access, Api, Caller, body, metrics_response};
@@ -210,12 +209,13 @@ pub(crate) async fn direct(
 /// `?interim` asks for the result of a running job so far.
 pub(crate) async fn results(
     State(api): State<Api>,
-    Extension(Caller { client, .. }): Extension<Caller>,
+    Extension(caller): Extension<Caller>,
     JobPath(job): JobPath,
     uri: Uri,
 ) -> HandlerResult {
     let wants = |name| is_set(uri.query().unwrap_or_default(), name);
-    let result = if wants("interim") {
+    let client = caller.client.clone();
+    let mut result = if wants("interim") {
         match api.ask(client, GateRequest::Interim { job }).await? {
             Reply::Results(result) => result,
             _ => return Err(unexpected_reply()),
@@ -225,12 +225,26 @@ pub(crate) async fn results(
     } else {
         result_of(&api, client, job).await?
     };
+    withhold_saved_values(&mut result, &caller);
 
     // `Json` has its own type of writer, for which all types of a result would be compiled again.
     let json = hyperscale_api::result_to_json(&result).map_err(|error| {
         Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", &error.to_string())
     })?;
     Ok(([(axum::http::header::CONTENT_TYPE, "application/json")], json).into_response())
+}
+
+/// Saved values, such as the tokens of test accounts, are only for the job's owner and for admins.
+fn withhold_saved_values(result: &mut Arc<JobResult>, caller: &Caller) {
+    let may_read = caller.access == Access::Admin || result.client.as_ref() == Some(&caller.client);
+    if may_read || result.saved_rows.is_empty() {
+        return;
+    }
+
+    for batch in Arc::make_mut(result).saved_rows.iter_mut().filter(|batch| batch.has_values()) {
+        batch.lines.clear();
+        batch.is_withheld = true;
+    }
 }
 
 /// Returns the result of a finished job, from this gate or else from the cluster's history.
@@ -372,19 +386,6 @@ async fn node_in_body(request: Request, api: &Api) -> Result<NodeId, Problem> {
         let message = "no node specified; set `node` to a node ID";
         Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-body", message)
     })
-}
-
-/// Exchanges a token for the cookie with which the web UI authenticates.
-pub(crate) async fn login(State(api): State<Api>, request: Request) -> HandlerResult {
-    let has_tls = request.extensions().get::<Peer>().is_some_and(|peer| peer.has_tls);
-    let authenticator = api.authenticator(&request);
-    let Login { token } =
-        body::read::<Login>(request, &api.shared.limits).await?.ok_or_else(|| {
-            let message = "no token specified; set `token`";
-            Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-body", message)
-        })?;
-    let cookie = authenticator.login(&token)? + if has_tls { "; Secure" } else { "" };
-    Ok((StatusCode::NO_CONTENT, [(header::SET_COOKIE, cookie)]).into_response())
 }
 
 pub(crate) async fn health() -> StatusCode {

@@ -55,7 +55,6 @@ use hyperscale_resilience::{Shedder, ShedderConfig};
 use tokio::net::TcpListener;
 
 use crate::body::Budget;
-use crate::connections::Peer;
 pub use crate::drafts::compiler::{COMPILE_DRAFT, CompiledDraft, DraftCompiler, compile_draft};
 pub use crate::limits::Limits;
 use crate::limits::RateLimiter;
@@ -65,7 +64,6 @@ use crate::operations::{OPERATIONS, methods_of};
 use crate::pages::page;
 use crate::server::ServerState;
 pub use crate::submitted::MigratedPlan;
-use crate::tokens::Authenticator;
 pub(crate) use crate::tokens::Caller;
 pub use crate::tokens::{Access, Token, Tokens};
 use crate::updates::PendingUpdates;
@@ -235,14 +233,6 @@ impl Api {
             budget: Budget::new(limits.all_body_bytes),
             pending_updates: Arc::default(),
             shared,
-        }
-    }
-
-    fn authenticator(&self, request: &Request) -> Authenticator<'_> {
-        Authenticator {
-            configured: &self.tokens,
-            gate: Some(&self.gate),
-            is_port_for_nodes: Peer::is_at_port_for_nodes(request),
         }
     }
 

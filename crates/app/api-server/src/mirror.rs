@@ -5,6 +5,7 @@
 
 use std::convert::Infallible;
 use std::error::Error;
+use std::net::IpAddr;
 
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full};
@@ -14,13 +15,13 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use hyperscale_api::check_web_origin;
 use hyperscale_client::Api;
 use hyperscale_model::JobId;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use crate::pages::page;
-use crate::tokens::is_local;
 
 /// Maximum number of open connections; further ones wait.
 const CONNECTIONS_MAX: usize = 64;
@@ -52,7 +53,6 @@ fn message_response(status: StatusCode, detail: &str) -> BoxedResponse {
 /// If the listener breaks.
 pub async fn mirror(api: Api, job: JobId, listener: TcpListener) -> std::io::Result<()> {
     // The CLI's dashboard output calls this, with a client for the job's gate as `api`.
-    let is_loopback = listener.local_addr()?.ip().is_loopback();
     let mut connections = JoinSet::new();
     loop {
         // Connections that have ended must not count against the limit.
@@ -62,10 +62,12 @@ pub async fn mirror(api: Api, job: JobId, listener: TcpListener) -> std::io::Res
         }
 
         let (stream, _) = listener.accept().await?;
+        // A connection without an address is already closed.
+        let Ok(local_address) = stream.local_addr().map(|address| address.ip()) else { continue };
         let api = api.clone();
         let service = service_fn(move |request| {
             let api = api.clone();
-            async move { Ok::<_, Infallible>(respond(&api, job, is_loopback, request).await) }
+            async move { Ok::<_, Infallible>(respond(&api, job, local_address, request).await) }
         });
         connections.spawn(async move {
             let mut builder = http1::Builder::new();
@@ -82,15 +84,13 @@ pub async fn mirror(api: Api, job: JobId, listener: TcpListener) -> std::io::Res
 async fn respond(
     api: &Api,
     job: JobId,
-    is_loopback: bool,
+    local_address: IpAddr,
     request: Request<Incoming>,
 ) -> BoxedResponse {
     let (head, _) = request.into_parts();
     let refused =
         || message_response(StatusCode::FORBIDDEN, "This page only shows the running test.");
-    // A listener on the loopback is private, so other websites must not reach it through a browser.
-    // `is_local` checks the `Host` and `Origin` headers, not the client's address.
-    if head.method != Method::GET || (is_loopback && !is_local(&head.headers)) {
+    if head.method != Method::GET || check_web_origin(&head.headers, local_address).is_err() {
         return refused();
     }
 

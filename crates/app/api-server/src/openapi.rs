@@ -25,8 +25,8 @@ pub fn document() -> Value {
             "title": "Hyperscale",
             "version": env!("CARGO_PKG_VERSION"),
             "description": "The HTTP API of a gate. Errors have the content type \
-                            `application/problem+json` and a stable `type`. Without tokens, a gate \
-                            only accepts requests from its own machine.",
+                            `application/problem+json` and a stable `type`. Every operation \
+                            needs a token, except for the health probes.",
             "license": { "name": "Apache-2.0", "identifier": "Apache-2.0" },
         },
         "paths": paths,

@@ -16,7 +16,7 @@ pub(crate) struct Operation {
     pub(crate) method: &'static str,
     /// The whole path, with `{job}` for a job's id.
     pub(crate) path: &'static str,
-    /// The required access; public if absent.
+    /// The required access. Only health probes need none.
     pub(crate) needs: Option<Access>,
     /// Rate limits apply. They never do to operations that stop load, or to health checks.
     pub(crate) is_limited: bool,
@@ -601,20 +601,6 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         handler: || post(handlers::drain_node),
     },
     Operation {
-        id: "login",
-        method: "post",
-        path: "/api/v1/login",
-        needs: None,
-        is_limited: true,
-        class: PriorityClass::Control,
-        summary: "Sign in a web page. The response sets a cookie, which the API accepts in place of the \
-                  token.",
-        query: &[],
-        body: Some("Login"),
-        response: Success { status: 204, content: Content::Nothing, text: "The token is valid." },
-        handler: || post(handlers::login),
-    },
-    Operation {
         id: "health",
         method: "get",
         path: "/api/v1/health",
@@ -667,7 +653,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         id: "openapi",
         method: "get",
         path: "/api/v1/openapi.json",
-        needs: None,
+        needs: Some(Access::View),
         is_limited: true,
         class: PriorityClass::Progress,
         summary: "Show this OpenAPI document.",

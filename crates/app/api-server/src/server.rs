@@ -197,12 +197,10 @@ async fn serve_connection(
         return;
     }
 
-    // Each request carries this, for rate limits, connection slots, and the login cookie's `Secure`
-    // attribute.
+    // Each request carries this, for rate limits and connection slots.
     let peer = Peer {
         address: from.ip(),
         connection: Arc::clone(&connection),
-        has_tls: !matches!(arrival, Arrival::Direct(_, None)),
         is_port_for_nodes: matches!(arrival, Arrival::HandedOver(_)),
     };
     // The TLS handshake counts towards the time for the first request.

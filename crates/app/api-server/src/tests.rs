@@ -76,6 +76,14 @@ impl RawResponse {
     }
 }
 
+/// The token of the tests that are not about tokens.
+const OWN_TOKEN: &str = "own-secret";
+
+fn own_tokens() -> Tokens {
+    let secret = OWN_TOKEN.to_owned();
+    Tokens(vec![Token { client: ClientId::from("tester"), access: Access::Admin, secret }])
+}
+
 impl TestServer {
     async fn with(tokens: Tokens, limits: Limits) -> Self {
         let node = Node::start(node_config()).unwrap();
@@ -87,7 +95,7 @@ impl TestServer {
     async fn with_manual_overload() -> (Self, Arc<Observer>) {
         let node = Node::start(node_config()).unwrap();
         let limits = Limits { rate: None, ..Limits::DEFAULT };
-        let mut api = Api::new(node.gate().unwrap(), COMPILER, Tokens::default(), limits);
+        let mut api = Api::new(node.gate().unwrap(), COMPILER, own_tokens(), limits);
         let observer = Observer::start();
         api.shared = ServerState::new(limits, Arc::clone(&observer));
         (Self::serving(node, api).await, observer)
@@ -107,7 +115,7 @@ impl TestServer {
     }
 
     async fn start() -> Self {
-        Self::with(Tokens::default(), Limits { rate: None, ..Limits::DEFAULT }).await
+        Self::with(own_tokens(), Limits { rate: None, ..Limits::DEFAULT }).await
     }
 
     async fn raw(&self, bytes: &[u8]) -> RawResponse {
@@ -119,7 +127,7 @@ impl TestServer {
     }
 
     async fn get(&self, path: &str) -> RawResponse {
-        self.send("GET", path, None, "").await
+        self.send("GET", path, Some(OWN_TOKEN), "").await
     }
 }
 
@@ -176,7 +184,7 @@ impl TestServer {
     /// Submits a test, and retries until the gate is connected to its manager.
     async fn submit(&self, submission: &str) -> String {
         loop {
-            let response = self.send("POST", "/api/v1/jobs", None, submission).await;
+            let response = self.send("POST", "/api/v1/jobs", Some(OWN_TOKEN), submission).await;
             if response.status == 201 {
                 return response.json()["job"].as_str().unwrap().to_owned();
             }
@@ -409,9 +417,10 @@ fn met_02_the_page_of_metrics_is_current() {
     let mut current = "# Node metrics\n\n\
         Use these Prometheus metrics to [monitor a cluster](../clusters/monitoring.md). They describe the nodes\n\
         themselves. To export the results of a test, see [metrics backends](../results/metrics-backends.md).\n\n\
-        A gate, which is a node that accepts tests, serves the metrics at `/metrics` on its API address. If the\n\
-        gate uses [tokens](api.md#authentication), you need a token with the `view` role. To scrape any other\n\
-        node, start that node with `--metrics ADDRESS`.\n\n\
+        A gate, which is a node that accepts tests, serves the metrics at `/metrics` on its API address. To scrape any\n\
+        other node, start that node with `--metrics ADDRESS`. You need a [token](api.md#authentication) with the `view` role.\n\
+        If a node has no tokens, give Prometheus its [token file](../clusters/security.md#use-a-gate-on-your-own-machine)\n\
+        as `credentials_file`.\n\n\
         The [glossary](../glossary.md) explains the terms of a cluster.\n\n\
         | Metric | Type | Labels | Description |\n|---|---|---|---|\n"
         .to_owned();
@@ -524,7 +533,8 @@ async fn api_02_every_operation_of_the_table_is_served_and_described() {
             described += 1;
             let path = path.replace("{job}", &JobId::from_parts(1, 2).to_string());
 
-            let response = server.send(&method.to_ascii_uppercase(), &path, None, "").await;
+            let response =
+                server.send(&method.to_ascii_uppercase(), &path, Some(OWN_TOKEN), "").await;
 
             let is_ours = ![404, 405].contains(&response.status) || response.kind() == "not-found";
             assert!(is_ours, "{method} {path} is described and not served: {response:?}");
@@ -554,9 +564,9 @@ async fn api_04_the_responses_for_a_job_match_their_schemas() {
     assert_eq!(cluster["quorum"]["can_decide"], true, "{cluster}");
     assert_eq!(nodes.as_array().unwrap().len(), 3, "a gate, a manager and a worker: {nodes}");
 
-    let accepted = server.send("POST", "/api/v1/jobs", None, &submission("once")).await;
+    let accepted = server.send("POST", "/api/v1/jobs", Some(OWN_TOKEN), &submission("once")).await;
     assert_eq!(accepted.status, 201, "{accepted:?}");
-    let again = server.send("POST", "/api/v1/jobs", None, &submission("once")).await;
+    let again = server.send("POST", "/api/v1/jobs", Some(OWN_TOKEN), &submission("once")).await;
     assert_eq!(again.json(), accepted.json());
     let job = accepted.json()["job"].as_str().unwrap().to_owned();
     let events = server.get(&format!("/api/v1/jobs/{job}/events")).await;
@@ -584,7 +594,7 @@ async fn api_04_the_responses_for_a_job_match_their_schemas() {
     }
     assert_fits("JobView", &server.get(&format!("/api/v1/jobs/{job}")).await.json());
     let cancel = format!("/api/v1/jobs/{job}/cancel");
-    let ended = server.send("POST", &cancel, None, "").await.json();
+    let ended = server.send("POST", &cancel, Some(OWN_TOKEN), "").await.json();
     assert_eq!(ended["state"]["state"], "ended", "{ended}");
 
     let metrics = server.get("/metrics").await.body;
@@ -609,7 +619,7 @@ async fn a_test_is_written_checked_run_and_remembered_over_the_api() {
     let text = "name: shop\ntarget: http://127.0.0.1:1\nenv: { WHO: { default: ann } }\nworkflows:\n  a:\n    \
                 load: { vus: 1, total: 3 }\n    steps: [ { get: / } ]\n";
     let post = async |path: &str, body: Value| {
-        server.send("POST", &format!("/api/v1/{path}"), None, &body.to_string()).await
+        server.send("POST", &format!("/api/v1/{path}"), Some(OWN_TOKEN), &body.to_string()).await
     };
 
     let wrong = post("tests/check", json!({ "text": text.replace("steps", "stpes") })).await.json();
@@ -651,7 +661,7 @@ async fn a_test_is_written_checked_run_and_remembered_over_the_api() {
     assert_eq!((alone.status, alone.json()), (200, Value::Null), "nothing ran before it");
     assert_eq!(compared["before"], json!(first));
     let events = server.get(&format!("/api/v1/jobs/{second}/events?charts")).await.body;
-    assert_eq!(events.matches("cold cache (anonymous)").count(), 1, "{events}");
+    assert_eq!(events.matches("cold cache (tester)").count(), 1, "{events}");
     let tests = server.get("/api/v1/tests").await.json();
     assert_fits("KnownTest", &tests[0]);
     assert_eq!(tests[0]["text"], json!(text), "what ran last comes first");
@@ -673,16 +683,17 @@ async fn bpr_02_an_overloaded_gate_still_stops_load_and_sends_retry_after() {
     assert_eq!((listed.status, listed.kind()), (503, "overloaded".to_owned()));
     assert!(listed.head.contains("retry-after: 2"), "{}", listed.head);
     let submission = submission("three");
-    let accepted = server.send("POST", "/api/v1/jobs", None, &submission).await;
+    let accepted = server.send("POST", "/api/v1/jobs", Some(OWN_TOKEN), &submission).await;
     assert_eq!(accepted.status, 201, "{}", accepted.body);
     let job = accepted.json()["job"].as_str().unwrap().to_owned();
     observer.set_overload(OverloadState::Overloaded);
-    let refused = server.send("POST", "/api/v1/jobs", None, &submission).await;
+    let refused = server.send("POST", "/api/v1/jobs", Some(OWN_TOKEN), &submission).await;
     assert_eq!((refused.status, refused.kind()), (503, "overloaded".to_owned()));
     for path in ["/api/v1/health", "/api/v1/cluster", "/metrics"] {
         assert_eq!(server.get(path).await.status, 200, "{path}");
     }
-    let cancelled = server.send("POST", &format!("/api/v1/jobs/{job}/cancel"), None, "").await;
+    let cancelled =
+        server.send("POST", &format!("/api/v1/jobs/{job}/cancel"), Some(OWN_TOKEN), "").await;
     assert_eq!(cancelled.status, 200, "{}", cancelled.body);
     let metrics = server.get("/metrics").await.body;
     assert!(metrics.contains("hyperscale_web_shed_total 2"), "{metrics}");
@@ -734,11 +745,10 @@ async fn sec_02_each_operation_requires_its_role() {
         ("backup_history", [false, false, false, true]),
         ("restore_history", [false, false, false, true]),
         ("drain_node", [false, false, false, true]),
-        ("login", [true, true, true, true]),
         ("health", [true, true, true, true]),
         ("liveness", [true, true, true, true]),
         ("readiness", [true, true, true, true]),
-        ("openapi", [true, true, true, true]),
+        ("openapi", [false, true, true, true]),
         ("metrics", [false, true, true, true]),
     ];
     assert_eq!(rows.len(), OPERATIONS.len(), "each operation has a row");
@@ -851,7 +861,7 @@ async fn dat_02_an_empty_or_unknown_change_is_refused() {
         (&unknown, r#"{"pause": true, "scale": {"a": "5"}}"#, 404, "not-found"),
     ] {
         let path = format!("/api/v1/jobs/{job}/steer");
-        let response = server.send("POST", &path, None, body).await;
+        let response = server.send("POST", &path, Some(OWN_TOKEN), body).await;
         assert_eq!((response.status, response.kind().as_ref()), (status, kind), "{body}");
     }
 }
@@ -859,7 +869,7 @@ async fn dat_02_an_empty_or_unknown_change_is_refused() {
 #[tokio::test]
 async fn lim_02_rate_limited_requests_get_retry_after_and_a_stop_always_passes() {
     let rate = Some(Rate { burst: 3, per_second: 1 });
-    let server = TestServer::with(Tokens::default(), Limits { rate, ..Limits::DEFAULT }).await;
+    let server = TestServer::with(own_tokens(), Limits { rate, ..Limits::DEFAULT }).await;
     let job = JobId::from_parts(1, 2);
 
     let mut statuses = Vec::new();
@@ -877,7 +887,7 @@ async fn lim_02_rate_limited_requests_get_retry_after_and_a_stop_always_passes()
     for _ in 0..6 {
         assert_eq!(server.get("/api/v1/health").await.status, 200);
         let path = format!("/api/v1/jobs/{job}/cancel");
-        assert_eq!(server.send("POST", &path, None, "").await.kind(), "not-found");
+        assert_eq!(server.send("POST", &path, Some(OWN_TOKEN), "").await.kind(), "not-found");
     }
     assert_eq!(server.get("/api/v1/datacenters").await.status, 200, "operations do not share");
 }
@@ -904,7 +914,7 @@ async fn sec_03_guessing_tokens_is_slow() {
 #[tokio::test]
 async fn api_05_invalid_requests_get_specific_errors() {
     let limits = Limits { rate: None, body_bytes: 1_000, ..Limits::DEFAULT };
-    let server = TestServer::with(Tokens::default(), limits).await;
+    let server = TestServer::with(own_tokens(), limits).await;
 
     let response = server.get("/nowhere").await;
     assert_eq!((response.status, response.kind().as_str()), (404, "no-such-path"));
@@ -912,30 +922,30 @@ async fn api_05_invalid_requests_get_specific_errors() {
         let response = server.get(path).await;
         assert_eq!((response.status, response.kind().as_str()), (400, "bad-job-id"), "{path}");
     }
-    let response = server.send("DELETE", "/api/v1/jobs", None, "").await;
+    let response = server.send("DELETE", "/api/v1/jobs", Some(OWN_TOKEN), "").await;
     assert_eq!((response.status, response.kind().as_str()), (405, "wrong-method"));
     assert!(response.head.contains("allow: post, get"), "{}", response.head);
-    let response = server.send("POST", "/api/v1/jobs", None, "{\n  \"key\": }").await;
+    let response = server.send("POST", "/api/v1/jobs", Some(OWN_TOKEN), "{\n  \"key\": }").await;
     assert_eq!((response.status, response.kind().as_str()), (400, "bad-json"));
     assert!(response.body.contains("line 2 column 10"), "{}", response.body);
-    let response = server.send("POST", "/api/v1/jobs", None, "{ \"kay\": 1 }").await;
+    let response = server.send("POST", "/api/v1/jobs", Some(OWN_TOKEN), "{ \"kay\": 1 }").await;
     assert_eq!((response.status, response.kind().as_str()), (422, "bad-body"));
     assert!(
         response.body.contains("kay") && response.body.contains("line 1 column"),
         "{}",
         response.body
     );
-    let response = server.send("POST", "/api/v1/jobs", None, "").await;
+    let response = server.send("POST", "/api/v1/jobs", Some(OWN_TOKEN), "").await;
     assert_eq!((response.status, response.kind().as_str()), (422, "bad-body"));
-    let plain = "POST /api/v1/jobs HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\
+    let plain = "POST /api/v1/jobs HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer own-secret\r\nconnection: close\r\n\
                  content-type: text/plain\r\ncontent-length: 2\r\n\r\n{}";
     let response = server.raw(plain.as_bytes()).await;
     assert_eq!((response.status, response.kind().as_str()), (415, "bad-content-type"));
-    let response = server.send("POST", "/api/v1/jobs", None, &"x".repeat(1_001)).await;
+    let response = server.send("POST", "/api/v1/jobs", Some(OWN_TOKEN), &"x".repeat(1_001)).await;
     assert_eq!((response.status, response.kind().as_str()), (413, "too-large"));
     let chunk = format!("3e9\r\n{}\r\n0\r\n\r\n", "x".repeat(0x3e9));
     let chunked = format!(
-        "POST /api/v1/jobs HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\
+        "POST /api/v1/jobs HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer own-secret\r\nconnection: close\r\n\
          content-type: application/json\r\ntransfer-encoding: chunked\r\n\r\n{chunk}"
     );
     let response = server.raw(chunked.as_bytes()).await;
@@ -949,7 +959,7 @@ async fn api_05_invalid_requests_get_specific_errors() {
 #[tokio::test]
 async fn a_body_that_will_be_refused_is_not_waited_for() {
     let limits = Limits { rate: None, body_time: Duration::from_secs(600), ..Limits::DEFAULT };
-    let server = TestServer::with(Tokens::default(), limits).await;
+    let server = TestServer::with(own_tokens(), limits).await;
     let known = server.job("known").await;
     let unknown = JobId::from_parts(1, 2);
     let json = "application/json";
@@ -963,7 +973,7 @@ async fn a_body_that_will_be_refused_is_not_waited_for() {
         ("/api/v1/jobs".to_owned(), json, (96 << 20) + 1, 413, "too-large"),
     ] {
         let head = format!(
-            "POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: {kind}\r\ncontent-length: {bytes}\r\n\
+            "POST {path} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer own-secret\r\ncontent-type: {kind}\r\ncontent-length: {bytes}\r\n\
              \r\n"
         );
 
@@ -977,7 +987,7 @@ async fn a_body_that_will_be_refused_is_not_waited_for() {
 async fn submissions_that_are_being_received_share_their_memory() {
     let (body_bytes, all_body_bytes) = (80_000, 70_001);
     let limits = Limits { rate: None, body_bytes, all_body_bytes, ..Limits::DEFAULT };
-    let server = TestServer::with(Tokens::default(), limits).await;
+    let server = TestServer::with(own_tokens(), limits).await;
     let known = server.job("known").await;
     let free = async |bytes: usize| {
         let is_free = async {
@@ -989,7 +999,7 @@ async fn submissions_that_are_being_received_share_their_memory() {
     };
     free(all_body_bytes).await;
     let large = format!(
-        "POST /api/v1/jobs HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
+        "POST /api/v1/jobs HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer own-secret\r\ncontent-type: application/json\r\n\
          content-length: 80000\r\n\r\n{}",
         " ".repeat(70_000)
     );
@@ -999,7 +1009,7 @@ async fn submissions_that_are_being_received_share_their_memory() {
 
     let refused = server.raw(large.as_bytes()).await;
     let cancelled = format!("/api/v1/jobs/{known}/cancel");
-    let cancelled = server.send("POST", &cancelled, None, "{\"now\":true}").await;
+    let cancelled = server.send("POST", &cancelled, Some(OWN_TOKEN), "{\"now\":true}").await;
 
     assert_eq!((refused.status, refused.kind().as_str()), (503, "overloaded"));
     assert!(refused.head.contains("retry-after: "), "{}", refused.head);
@@ -1019,13 +1029,13 @@ async fn lim_03_a_slow_client_is_cut_and_events_are_not() {
         response_time: Duration::from_millis(150),
         ..Limits::DEFAULT
     };
-    let server = TestServer::with(Tokens::default(), limits).await;
+    let server = TestServer::with(own_tokens(), limits).await;
 
     // Each of these ends only because the server closes the connection.
     let nothing = server.raw(b"").await;
     let half_head = server.raw(b"GET /api/v1/health HTTP/1.1\r\nhost: localhost\r\n").await;
     let kept = server.raw(b"GET /api/v1/health HTTP/1.1\r\nhost: localhost\r\n\r\n").await;
-    let half_body = "POST /api/v1/jobs HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
+    let half_body = "POST /api/v1/jobs HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer own-secret\r\ncontent-type: application/json\r\n\
                      content-length: 20\r\n\r\n{";
     let half_body = server.raw(half_body.as_bytes()).await;
 
@@ -1036,7 +1046,9 @@ async fn lim_03_a_slow_client_is_cut_and_events_are_not() {
 
     let job = server.slow_job().await;
     let mut stream = TcpStream::connect(server.address).await.unwrap();
-    let request = format!("GET /api/v1/jobs/{job}/events HTTP/1.1\r\nhost: localhost\r\n\r\n");
+    let request = format!(
+        "GET /api/v1/jobs/{job}/events HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer own-secret\r\n\r\n"
+    );
     stream.write_all(request.as_bytes()).await.unwrap();
     let started = server.api.gate.observer().clock();
     let begin = started.now();
@@ -1049,7 +1061,7 @@ async fn lim_03_a_slow_client_is_cut_and_events_are_not() {
     }
     assert!(views > 0, "no view was sent");
     let cancel = format!("/api/v1/jobs/{job}/cancel");
-    let stopped = server.send("POST", &cancel, None, "{\"now\":true}").await;
+    let stopped = server.send("POST", &cancel, Some(OWN_TOKEN), "{\"now\":true}").await;
     assert_eq!(stopped.status, 200, "{stopped:?}");
 }
 
@@ -1080,9 +1092,9 @@ async fn met_03_a_process_without_a_gate_serves_metrics_to_authorized_clients() 
 async fn lim_03_a_client_that_does_not_read_is_disconnected() {
     let stall_time = Duration::from_millis(150);
     let limits = Limits { rate: None, stall_time, ..Limits::DEFAULT };
-    let server = TestServer::with(Tokens::default(), limits).await;
+    let server = TestServer::with(own_tokens(), limits).await;
     let mut greedy = TcpStream::connect(server.address).await.unwrap();
-    let ask = b"GET /api/v1/openapi.json HTTP/1.1\r\nhost: localhost\r\n\r\n".repeat(400);
+    let ask = b"GET /api/v1/openapi.json HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer own-secret\r\n\r\n".repeat(400);
     greedy.write_all(&ask).await.unwrap();
     // Until this connection is accepted, only the one that requests metrics is open.
     greedy.peek(&mut [0]).await.unwrap();
@@ -1103,7 +1115,7 @@ async fn lim_03_a_client_that_does_not_read_is_disconnected() {
 #[tokio::test]
 async fn pro_07_idle_connections_do_not_lock_clients_out() {
     let limits = Limits { rate: None, connections: 20, ..Limits::DEFAULT };
-    let server = TestServer::with(Tokens::default(), limits).await;
+    let server = TestServer::with(own_tokens(), limits).await;
     let known = server.job("known").await;
     let mut idle = Vec::new();
     for _ in 0..100 {
@@ -1111,7 +1123,8 @@ async fn pro_07_idle_connections_do_not_lock_clients_out() {
     }
 
     let health = server.get("/api/v1/health").await;
-    let cancelled = server.send("POST", &format!("/api/v1/jobs/{known}/cancel"), None, "").await;
+    let cancelled =
+        server.send("POST", &format!("/api/v1/jobs/{known}/cancel"), Some(OWN_TOKEN), "").await;
 
     assert_eq!((health.status, cancelled.status), (200, 200));
     let metrics = server.get("/metrics").await.body;
@@ -1121,11 +1134,13 @@ async fn pro_07_idle_connections_do_not_lock_clients_out() {
 #[tokio::test]
 async fn pro_07_streams_leave_room_for_what_steers_the_system() {
     let limits = Limits { rate: None, connections: 2, ..Limits::DEFAULT };
-    let server = TestServer::with(Tokens::default(), limits).await;
+    let server = TestServer::with(own_tokens(), limits).await;
     let job = server.slow_job().await;
     let events = format!("/api/v1/jobs/{job}/events");
     let mut stream = TcpStream::connect(server.address).await.unwrap();
-    let request = format!("GET {events} HTTP/1.1\r\nhost: localhost\r\n\r\n");
+    let request = format!(
+        "GET {events} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer own-secret\r\n\r\n"
+    );
     stream.write_all(request.as_bytes()).await.unwrap();
     assert!(stream.read(&mut [0; 1]).await.unwrap() > 0, "the stream has begun");
 
@@ -1135,6 +1150,6 @@ async fn pro_07_streams_leave_room_for_what_steers_the_system() {
     assert_eq!((second.status, second.kind().as_str()), (503, "too-many-connections"));
     assert_eq!(health.status, 200);
     let cancel = format!("/api/v1/jobs/{job}/cancel");
-    let cancelled = server.send("POST", &cancel, None, "{\"now\":true}").await;
+    let cancelled = server.send("POST", &cancel, Some(OWN_TOKEN), "{\"now\":true}").await;
     assert_eq!(cancelled.status, 200, "{cancelled:?}");
 }

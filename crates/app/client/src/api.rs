@@ -18,6 +18,7 @@ use hyperscale_net::{Stream, control};
 use hyperscale_plan::Tls;
 use hyperscale_resilience::{Backoff, Retry, RetryDecision};
 use hyperscale_results::{ClientVerdict, JobResult};
+use hyperscale_system::files::read_input;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
@@ -26,6 +27,7 @@ use tokio::task::JoinSet;
 use crate::cause::{USE_API_ADDRESS, UnreachableCause, parse_address};
 use crate::error::{ApiError, parse_json};
 use crate::events::Events;
+use crate::local_token::local_token;
 
 /// Default address of the gate.
 pub const DEFAULT_GATE: &str = "127.0.0.1:7780";
@@ -119,7 +121,8 @@ pub enum TunnelState {
 }
 
 impl Api {
-    /// Creates a client for the gates at `addresses`, with an optional API token.
+    /// Creates a client for the gates at `addresses`, with an optional API token. Without one, each
+    /// request carries the [`local_token`] of the address that it reaches, if there is one.
     pub fn new(addresses: Vec<String>, token: Option<String>) -> Self {
         Self {
             addresses,
@@ -372,7 +375,12 @@ impl Api {
             .uri(format!("/api/v1{path}"))
             .header(HOST, host)
             .header(CONTENT_TYPE, "application/json");
-        if let Some(token) = &self.token {
+        // The address is that of the connection, because `localhost` can lead to another server. The
+        // file is read each time, because a gate creates a new token when it restarts.
+        let peer = stream.peer().address;
+        let current_token = || self.token.clone().or_else(|| local_token(peer?));
+        let token = current_token();
+        if let Some(token) = &token {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
         }
         if let Some(last_event) = last_event {
@@ -394,6 +402,13 @@ impl Api {
         }
         if response.status().is_success() {
             return Ok(response);
+        }
+
+        // A starting gate accepts connections a moment before it has written its token.
+        if response.status() == StatusCode::UNAUTHORIZED && current_token() != token {
+            let message = "the gate has just started";
+            let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not-ready", message);
+            return Err(ApiError::Refused(problem.retry_after(1)));
         }
 
         let mut problem = read_problem(response).await?;
@@ -537,7 +552,7 @@ async fn read_problem(response: Response<Incoming>) -> Result<Problem, ApiError>
 /// Reads a file with CA certificates, and returns them as PEM.
 fn read_authority(path: &Path) -> Result<String, ApiError> {
     let unusable = |why| ApiError::Authority { path: path.to_owned(), why };
-    let bytes = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;
+    let bytes = read_input(path).map_err(|error| unusable(error.to_string()))?;
     TlsFile::read(&bytes, None)
         .and_then(|file| file.certificates())
         .map_err(|error| unusable(error.to_string()))

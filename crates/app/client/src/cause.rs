@@ -50,7 +50,7 @@ pub enum UnreachableCause {
     #[error(
         "connection refused, so nothing listens there; \
          check that the gate is running, and note that its API listens only \
-         on 127.0.0.1 unless you start it with --api 0.0.0.0:{port} and a --token"
+         on 127.0.0.1 unless you start it with --api 0.0.0.0:{port}, --api-certs, and a --token"
     )]
     NotListeningRemotely { port: u16 },
     #[error("{0}; check that the machine is running, and that no firewall blocks this TCP port")]

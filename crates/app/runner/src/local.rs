@@ -33,7 +33,8 @@ use crate::outputs::stream::Streaming;
 /// 10 s under valgrind, with which the benchmarks count instructions.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 
-const LOCAL_CLIENT: &str = "local";
+/// The client that the token of a local gate identifies.
+pub const LOCAL_CLIENT: &str = "local";
 
 /// A gate, a manager and a worker in this process.
 pub struct LocalCluster {
@@ -239,7 +240,8 @@ pub async fn serve(node: &Node) -> Result<(SocketAddr, String), Failure> {
     Ok((address, secret))
 }
 
-fn random_secret() -> Result<String, Failure> {
+/// Returns a new token.
+pub fn random_secret() -> Result<String, Failure> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).map_err(|error| {
         Failure::internal("the operating system provides no random numbers", &error)

@@ -13,6 +13,7 @@ use hyperscale_runner::signals::Signals;
 use hyperscale_system::{paths, shell};
 
 use crate::console::print::{print, print_json, say};
+use crate::console::web_link::web_link;
 use crate::flags::values::{self, ValueError};
 
 /// Maximum time for all nodes to become ready.
@@ -343,6 +344,10 @@ fn introduction(playground: &PlaygroundState, shape: Topology, directory: Option
         playground.nodes.iter().filter_map(|node| node.api).map(|api| api.to_string()).collect();
     for (node, api) in playground.nodes.iter().zip(&apis) {
         text.push_str(&format!("  {:<8} http://{api}/api/v1\n", node.name));
+    }
+
+    if let Some(api) = playground.nodes.iter().find_map(|node| node.api) {
+        text.push_str(&format!("\nweb UI on {}\n", web_link("http", api)));
     }
 
     let gates = apis.join(",");

@@ -6,6 +6,7 @@ mod endpoints;
 mod exports;
 mod flags;
 mod joining;
+mod local_token;
 mod node_config;
 mod sharing;
 
@@ -63,6 +64,7 @@ async fn run_node(
     let timers = node_config::timers(args);
     timers.check().map_err(|error| start_failure(&error))?;
     let tokens = endpoints::parse_tokens(&args.tokens)?;
+    endpoints::check_exposure(args, is_gate, &tokens)?;
     // `Allowances::NONE` means that there are no limits.
     let allowances = if is_gate { args.sharing.allowances(&tokens)? } else { Allowances::NONE };
     let outs = exports::parse_outputs(&args.out)?;
@@ -93,7 +95,7 @@ async fn run_node(
 
     // Bind before the node starts, so that a port in use leaves nothing behind. The worker learns
     // the ports, because tests must not send load to the cluster itself.
-    let endpoints = Endpoints::bind(args, is_gate, tokens, api_tls)?;
+    let endpoints = Endpoints::bind(args, is_gate, &tokens, api_tls)?;
     config.targets.own_ports.extend(endpoints.ports());
 
     let node = Node::start(config).map_err(|error| start_failure(&error))?;
@@ -110,7 +112,7 @@ async fn run_node(
         // This streams the live metrics of the gate's jobs to the backends of `--out`.
         tokio::spawn(exports::export_all_jobs(gate, outs));
     }
-    endpoints.serve(&node);
+    let _token_files = endpoints.serve(&node);
     if let Some((admission, bound)) = admission.zip(node.listening()) {
         admission.invite(args, &roles, bound)?;
     }

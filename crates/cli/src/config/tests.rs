@@ -16,6 +16,7 @@ const SAMPLES: &[(&str, &str, &str)] = &[
     ("voters", r#""fixed""#, "fixed"),
     ("api", r#""127.0.0.1:7781""#, "127.0.0.1:7781"),
     ("api_certs", r#""api-certs""#, "api-certs"),
+    ("api_behind_proxy", "true", "true"),
     ("health", r#""127.0.0.1:7790""#, "127.0.0.1:7790"),
     ("metrics", r#""127.0.0.1:9100""#, "127.0.0.1:9100"),
     ("otlp_endpoint", r#""http://127.0.0.1:4318""#, "http://127.0.0.1:4318"),

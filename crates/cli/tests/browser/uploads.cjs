@@ -1,4 +1,4 @@
-// Starts tests with their files from the page, and shows a cluster with every field: node uploads.cjs GATE TARGET CHROMIUM
+// Starts tests with their files from the page, and shows a cluster with every field: node uploads.cjs GATE TARGET CHROMIUM TOKEN
 // The gate must allow at most 50 VUs. Needs playwright-core and axe-core, found by NODE_PATH.
 "use strict";
 const assert = require("node:assert/strict");
@@ -6,7 +6,7 @@ const { chromium } = require("playwright-core");
 const axe = require("axe-core");
 const { answers } = require("./cluster.cjs");
 
-const [gate, target, executablePath] = process.argv.slice(2);
+const [gate, target, executablePath, token] = process.argv.slice(2);
 
 const SCRIPT = `import http from "k6/http";
 import { check } from "k6";
@@ -47,6 +47,8 @@ const file = (name, content, encoding) => ({ name, mimeType: "application/octet-
 
   // A script: a module gets its path, a missing file is added, and the gate refuses too many VUs.
   await page.goto(`http://${gate}/new.html`);
+  await page.getByLabel("Token").fill(token);
+  await click("Sign in");
   await says("#verdict", "Ready");
   await page.setInputFiles("#file", [file("paths.js", 'export const path = "/echo";'), file("shop.js", SCRIPT)]);
   await says("#verdict", 'on line 3: cannot import "./lib/paths.js"');

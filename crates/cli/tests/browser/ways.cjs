@@ -1,4 +1,4 @@
-// The main ways through the pages of a gate, in Chromium: node ways.cjs GATE TARGET CHROMIUM
+// The main ways through the pages of a gate, in Chromium: node ways.cjs GATE TARGET CHROMIUM TOKEN
 // Needs playwright-core and axe-core, found by NODE_PATH.
 "use strict";
 const assert = require("node:assert/strict");
@@ -6,7 +6,8 @@ const net = require("node:net");
 const { chromium } = require("playwright-core");
 const axe = require("axe-core");
 
-const [gate, target, executablePath] = process.argv.slice(2),
+const [gate, target, executablePath, token] = process.argv.slice(2),
+  headers = { authorization: `Bearer ${token}` },
   [gateHost, gatePort] = gate.split(":");
 
 /** A way to the gate that can be cut. */
@@ -75,11 +76,16 @@ workflows:
   };
   const firstView = async job => {
     let text = "";
-    for await (const part of (await fetch(`http://${gate}/api/v1/jobs/${job}/events`)).body.pipeThrough(new TextDecoderStream())) {
+    for await (const part of (await fetch(`http://${gate}/api/v1/jobs/${job}/events`, { headers })).body.pipeThrough(new TextDecoderStream())) {
       const [, view] = (text += part).match(/^data: ?(.*"scales".*)\n/m) ?? [];
       if (view) return JSON.parse(view);
     }
   };
+
+  // The printed link signs in. The token leaves the address, and is in no cookie, which other ports would get too.
+  await page.goto(`${base}cluster.html#token=${token}`);
+  await page.waitForURL(`${base}cluster.html`);
+  assert.deepEqual(await page.context().cookies(), []);
 
   // A test with a mistake is mended and started.
   const start = async seconds => {
@@ -147,7 +153,7 @@ workflows:
   await says("#because", "no earlier run of this test has completed");
 
   // What is below the window has the final figures too.
-  const { summary } = await (await fetch(`http://${gate}/api/v1/jobs/${first}/results`)).json(),
+  const { summary } = await (await fetch(`http://${gate}/api/v1/jobs/${first}/results`, { headers })).json(),
     requests = summary.steps.find(({ name }) => name === "main/home").totals.requests;
   await page.goto(`${base}run.html?run=${first}`);
   await page.locator("#steps td", { hasText: new RegExp(`^${requests.toLocaleString("en-US")}$`) }).first().waitFor();

@@ -93,5 +93,7 @@ fn a_node_names_the_flag_that_is_missing_or_invalid() {
     world.run(["worker"]).refuses(104, &["--join"]);
     world.run(["worker", "--join", "127.0.0.1:1"]).refuses(104, &["--certs"]);
     world.run(["serve", "--api", "0.0.0.0:0"]).refuses(104, &["--token"]);
+    let without_tls = ["serve", "--api", "0.0.0.0:0", "--token", "ci:run:12345678"];
+    world.run(without_tls).refuses(104, &["--api-certs", "--api-behind-proxy"]);
     world.run(["serve", "--token", "a:king:12345678"]).refuses(104, &["NAME:ROLE:TOKEN"]);
 }

@@ -138,9 +138,11 @@ class Target(http.server.BaseHTTPRequestHandler):
 def api(path, body=None):
     """The JSON of a response, or None if the release has no such route."""
     data = None if body is None else json.dumps(body).encode()
-    request = urllib.request.Request(
-        f"http://{API}/api/v1{path}", data, {"content-type": "application/json"}
-    )
+    headers = {"content-type": "application/json"}
+    token_file = Path("state/hyperscale/tokens", API.replace(":", "-"))
+    if token_file.exists():  # Earlier releases need no token.
+        headers["authorization"] = f"Bearer {token_file.read_text().strip()}"
+    request = urllib.request.Request(f"http://{API}/api/v1{path}", data, headers)
     try:
         with urllib.request.urlopen(request) as response:
             return json.loads(response.read() or "null")

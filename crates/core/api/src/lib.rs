@@ -5,7 +5,7 @@
 //! Finished jobs appear as [`Run`]s in the history, and [`ClusterView`] describes the cluster. When
 //! a gate refuses a request, its [`RequestError`] reaches the client as a [`Problem`].
 //!
-//! This crate has only the data types. Routes and handlers are in `api-server`, so that a client
+//! This crate has the data types, and the check that keeps websites away from local servers. Routes and handlers are in `api-server`, so that a client
 //! does not depend on a server.
 //!
 //! The field names of these types are the public API: add fields, but never rename or remove one.
@@ -23,6 +23,7 @@ mod refusal;
 mod requests;
 mod result;
 mod tokens;
+mod web_origin;
 
 pub use blob::Blob;
 pub use cluster::{
@@ -36,10 +37,11 @@ pub use letters::{Letter, Letters};
 pub use problem::{PROBLEM_KINDS, Problem};
 pub use refusal::{RequestError, RequestErrorKind};
 pub use requests::{
-    Accepted, Cancellation, Directive, Draft, Login, NodeRef, Note, Resize, Steering, Submission,
+    Accepted, Cancellation, Directive, Draft, NodeRef, Note, Resize, Steering, Submission,
 };
 pub use result::result_to_json;
 pub use tokens::{
     Access, CreatedToken, GATE_DNS_NAME, GATES_HEADER, NewToken, OUTDATED_HEADER, TokenRevocation,
     TokenState, TokenView,
 };
+pub use web_origin::{ForeignRequest, check_web_origin};

@@ -20,12 +20,6 @@ pub const PROBLEM_KINDS: &[(&str, u16, &str)] = &[
         403,
         "the job or baseline belongs to another client; changing or cancelling it needs an `admin` token",
     ),
-    (
-        "foreign-origin",
-        403,
-        "without tokens, a gate rejects requests from web pages and to host names that are not \
-         local",
-    ),
     ("over-quota", 403, "the job exceeds a limit of this gate; the error includes the setting"),
     ("no-such-path", 404, "unknown path"),
     ("not-found", 404, "unknown job, workflow, node, or token"),

@@ -318,7 +318,7 @@ fn a_gate_that_lost_its_disk_is_replaced_by_its_successor() {
     let trail = std::fs::read_to_string(world.path("gate-2/gate-audit.jsonl")).unwrap();
     let lines: Vec<Value> = trail.lines().map(|l| serde_json::from_str(l).unwrap()).collect();
     let removed = lines.iter().find(|line| line["what"] == "node_removed").unwrap();
-    assert_eq!((&removed["node"], &removed["by"]), (&lost.into(), &"anonymous".into()));
+    assert_eq!((&removed["node"], &removed["by"]), (&lost.into(), &"local".into()));
     let of_job = |what: &str| lines.iter().filter(|line| line["what"] == what).count();
     assert_eq!((of_job("job_accepted"), of_job("job_ended")), (1, 1), "{trail}");
     let indexes: Vec<u64> = lines.iter().filter_map(|line| line["index"].as_u64()).collect();

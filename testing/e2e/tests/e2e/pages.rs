@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hyperscale_mock_server::{MockServer, Response};
 use hyperscale_test_requires::needs;
-use hyperscale_testkit::{Process, WITHIN, World};
+use hyperscale_testkit::{Process, WITHIN, World, local_token};
 
 pub(crate) fn chromium() -> PathBuf {
     let paths = std::env::var_os("PATH").unwrap();
@@ -161,7 +161,7 @@ fn run_again_asks_for_the_secrets_and_sends_the_same_requests() {
             format!("http://{}/run.html?run={}", control.api, summary["job"].as_str().unwrap());
         let mut command = node(&world);
         command.arg(script("again.cjs")).arg(chromium()).args([
-            page,
+            signed_in(&page),
             case.target_url(),
             secrets_as_json().to_string(),
         ]);
@@ -200,10 +200,19 @@ fn play(script: &mut Command) {
     Process::start(script.env("DEBUG", "pw:api")).end_unless_silent().expect(0);
 }
 
+/// Adds the local token to the address of a page, if a gate with one serves it.
+fn signed_in(page: &str) -> String {
+    let address = page.strip_prefix("http://").and_then(|rest| rest.split('/').next());
+    match address.and_then(local_token) {
+        Some(token) => format!("{page}#token={token}"),
+        None => page.to_owned(),
+    }
+}
+
 #[track_caller]
 pub(crate) fn expect_shown(world: &World, page: &str, parts: &[&str]) {
     let mut command = node(world);
-    command.arg(script("shows.cjs")).arg(chromium()).arg(page).args(parts);
+    command.arg(script("shows.cjs")).arg(chromium()).arg(signed_in(page)).args(parts);
     Process::start(&mut command).end(3 * WITHIN).expect(0);
 }
 
@@ -263,6 +272,7 @@ fn the_main_user_flows_work() {
     let (control, _workers) = world.system(1);
     let mut command = node(&world);
     command.arg(script("ways.cjs")).args([&control.api, &target.url("")]).arg(chromium());
+    command.arg(local_token(&control.api).unwrap());
 
     play(&mut command);
 }
@@ -277,6 +287,7 @@ fn a_phone_starts_scripts_and_tests_with_files_and_shows_a_lost_worker() {
     control.until_free(1);
     let mut command = node(&world);
     command.arg(script("uploads.cjs")).args([&control.api, &target.url("")]).arg(chromium());
+    command.arg(local_token(&control.api).unwrap());
 
     play(&mut command);
 

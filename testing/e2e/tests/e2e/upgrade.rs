@@ -234,7 +234,9 @@ workflows:
     );
     world.write("short.yaml", test);
 
-    let gate = &control.api;
+    // An earlier client does not look for the gate's local token.
+    let token = hyperscale_testkit::local_token(&control.api).unwrap();
+    let gate = format!("{} --api-token {token}", control.api);
     let job = run(&world, &previous(), &format!("submit short.yaml --gate {gate}"));
     control.until_ended(&job);
     run(&world, &previous(), &format!("results {job} --gate {gate} --out json=old.json"));

@@ -40,7 +40,8 @@ fn view_where(api: &str, job: &str, is_wanted: impl Fn(&Value) -> bool) -> Value
     let mut stream = TcpStream::connect(api).unwrap();
     stream.set_read_timeout(Some(WITHIN)).unwrap();
     // Without chunks, lines arrive whole.
-    write!(stream, "GET /api/v1/jobs/{job}/events HTTP/1.0\r\nhost: {api}\r\n\r\n").unwrap();
+    let token = hyperscale_testkit::authorization_line(api);
+    write!(stream, "GET /api/v1/jobs/{job}/events HTTP/1.0\r\nhost: {api}\r\n{token}\r\n").unwrap();
     let (since, mut last) = (now(), Value::Null);
     for line in BufReader::new(stream).lines() {
         let data = line

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use serde_json::Value;
 
-use crate::WITHIN;
+use crate::{WITHIN, authorization_line};
 
 /// The JSON body of a GET request; `None` unless the API responds with status 200.
 pub fn get_json(api: &str, path: &str) -> Option<Value> {
@@ -13,7 +13,8 @@ pub fn get_json(api: &str, path: &str) -> Option<Value> {
     serde_json::from_str(&body).ok().filter(|_| status == 200)
 }
 
-/// Sends one request over a new connection, and returns the status and the body.
+/// Sends one request over a new connection, and returns the status and the body. Unless `headers`
+/// has an `authorization`, the request has the local token of the address.
 #[track_caller]
 pub fn http(
     address: &str,
@@ -46,6 +47,9 @@ pub fn try_http(
         "{method} {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\
          content-type: application/json\r\ncontent-length: {length}\r\n"
     );
+    if headers.iter().all(|(name, _)| *name != "authorization") {
+        request += &authorization_line(address);
+    }
     for (name, value) in headers {
         request += &format!("{name}: {value}\r\n");
     }

@@ -52,6 +52,7 @@ impl World {
 
     fn during(phase: Phase) -> Self {
         let (_turn, directory) = (Turn::take(phase), tempfile::tempdir().unwrap());
+        super::tokens::register_state_directory(&directory.path().join("state"));
         Self { directory, settings: Vec::new(), has_foreign_history: false, _turn }
     }
 

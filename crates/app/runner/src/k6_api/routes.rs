@@ -5,6 +5,7 @@ use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, HeaderValue, LOCATION};
 use hyper::{Method, Request, StatusCode};
+use hyperscale_api::ForeignRequest;
 use hyperscale_k6::LifecycleCall;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
@@ -70,6 +71,11 @@ pub(super) async fn respond(session: &Session<'_>, request: Request<Incoming>) -
         }
         _ => not_found(),
     }
+}
+
+/// k6 serves every website that can reach it, including the data of `setup()`.
+pub(super) fn forbidden(reason: &ForeignRequest) -> Response {
+    response(StatusCode::FORBIDDEN, TEXT, format!("{reason}\n"))
 }
 
 fn status(session: &Session<'_>) -> Value {

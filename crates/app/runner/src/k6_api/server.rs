@@ -5,9 +5,12 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use hyper::Request;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use hyperscale_api::check_web_origin;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::routes;
@@ -42,8 +45,13 @@ async fn accept(listener: &TcpListener) -> TcpStream {
 }
 
 async fn serve_connection(stream: TcpStream, session: &Session<'_>) {
-    let service = service_fn(|request| async {
-        Ok::<_, Infallible>(Box::pin(routes::respond(session, request)).await)
+    // A connection without an address is already closed.
+    let Ok(local_address) = stream.local_addr() else { return };
+    let service = service_fn(|request: Request<Incoming>| async move {
+        Ok::<_, Infallible>(match check_web_origin(request.headers(), local_address.ip()) {
+            Ok(()) => Box::pin(routes::respond(session, request)).await,
+            Err(foreign) => routes::forbidden(&foreign),
+        })
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())

@@ -9,9 +9,12 @@ use hyperscale_api_server::{
 use hyperscale_model::ClientId;
 use hyperscale_node::{ApiCertificate, GateHandle, Node};
 use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::local::LOCAL_CLIENT;
 use tokio::net::TcpListener;
 
 use super::flags::NodeArgs;
+use super::local_token::{self, LocalToken};
+use crate::console::web_link::web_link;
 use crate::input::drafts::COMPILER;
 use crate::nodes::announce;
 
@@ -25,11 +28,10 @@ const BACKLOG: u16 = 4096;
 
 /// The sockets of a node's HTTP servers, which are bound but not served yet.
 pub(super) struct Endpoints {
-    api: Option<Socket>,
-    metrics: Option<Socket>,
+    api: Option<ProtectedSocket>,
+    metrics: Option<ProtectedSocket>,
     health: Option<Socket>,
     api_tls: Option<ApiCertificate>,
-    tokens: Tokens,
     limits: Limits,
 }
 
@@ -39,21 +41,59 @@ struct Socket {
     address: SocketAddr,
 }
 
+/// A socket whose clients need a token.
+struct ProtectedSocket {
+    socket: Socket,
+    tokens: Tokens,
+    /// Present if the operator has defined no tokens.
+    local_token: Option<LocalToken>,
+}
+
+/// Refuses an address that other machines can reach, unless its clients have a safe way in.
+pub(super) fn check_exposure(
+    args: &NodeArgs,
+    is_gate: bool,
+    tokens: &Tokens,
+) -> Result<(), Failure> {
+    let is_exposed = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
+    let api = args.api.filter(|_| is_gate).filter(is_exposed);
+
+    for (purpose, address) in [("the API", api), ("metrics", args.metrics.filter(is_exposed))] {
+        if let Some(address) = address.filter(|_| tokens.0.is_empty()) {
+            return Err(Failure::invalid(format!(
+                "{purpose} on {address} is reachable from other machines and needs a token: --token NAME:ROLE:TOKEN"
+            )));
+        }
+    }
+
+    match api {
+        Some(address) if args.api_certs.is_none() && !args.api_behind_proxy => {
+            Err(Failure::invalid(format!(
+                "the API on {address} is reachable from other machines, and tokens would cross the \
+                 network unencrypted; turn on TLS with --api-certs DIR, or add --api-behind-proxy if \
+                 a proxy in front of the gate provides TLS"
+            )))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
 impl Endpoints {
     /// Binds the API if the node is a gate, and the other endpoints if their flags are given.
     pub(super) fn bind(
         args: &NodeArgs,
         is_gate: bool,
-        tokens: Tokens,
+        tokens: &Tokens,
         api_tls: Option<ApiCertificate>,
     ) -> Result<Self, Failure> {
         let api = if is_gate {
-            Some(bind_protected("the API", args.api.unwrap_or(DEFAULT_API_ADDRESS), &tokens)?)
+            let socket = bind("the API", args.api.unwrap_or(DEFAULT_API_ADDRESS))?;
+            Some(protect(socket, tokens, args)?)
         } else {
             None
         };
         let metrics = match args.metrics {
-            Some(address) => Some(bind_protected("metrics", address, &tokens)?),
+            Some(address) => Some(protect(bind("metrics", address)?, tokens, args)?),
             None => None,
         };
 
@@ -62,27 +102,29 @@ impl Endpoints {
             Some(address) => Some(bind("probes", address)?),
             None => None,
         };
-        Ok(Self { api, metrics, health, api_tls, tokens, limits: limits(args) })
+        Ok(Self { api, metrics, health, api_tls, limits: limits(args) })
     }
 
     pub(super) fn ports(&self) -> impl Iterator<Item = u16> {
-        [&self.api, &self.metrics, &self.health]
-            .into_iter()
-            .flatten()
-            .map(|socket| socket.address.port())
+        let protected = self.api.iter().chain(&self.metrics).map(|protected| &protected.socket);
+        protected.chain(&self.health).map(|socket| socket.address.port())
     }
 
     /// Prints each address, and serves it in the background. If a server fails, the node goes on.
-    /// The node's observer supplies its metrics and its health.
-    pub(super) fn serve(self, node: &Node) {
-        if let (Some(socket), Some(gate)) = (self.api, node.gate()) {
-            spawn_api(socket, gate, self.api_tls, self.tokens.clone(), self.limits);
+    /// The node's observer supplies its metrics and its health. Returns the local tokens, whose
+    /// files last until they are dropped.
+    pub(super) fn serve(self, node: &Node) -> Vec<LocalToken> {
+        let mut local_tokens = Vec::new();
+        if let (Some(api), Some(gate)) = (self.api, node.gate()) {
+            spawn_api(api.socket, gate, self.api_tls, api.tokens, self.limits);
+            local_tokens.extend(api.local_token.inspect(announce_token));
         }
 
-        if let Some(Socket { listener, address }) = self.metrics {
-            announce(&format!("metrics on http://{address}/metrics"));
+        if let Some(ProtectedSocket { socket, tokens, local_token }) = self.metrics {
+            announce(&format!("metrics on http://{}/metrics", socket.address));
+            local_tokens.extend(local_token.inspect(announce_token));
             let server =
-                serve_metrics(listener, Arc::clone(node.observer()), self.tokens, self.limits);
+                serve_metrics(socket.listener, Arc::clone(node.observer()), tokens, self.limits);
             tokio::spawn(async move {
                 if let Err(error) = server.await {
                     tracing::error!(%error, "the metrics endpoint ended");
@@ -99,7 +141,12 @@ impl Endpoints {
                 }
             });
         }
+        local_tokens
     }
+}
+
+fn announce_token(token: &LocalToken) {
+    announce(&format!("its token is in {}", token.path.display()));
 }
 
 fn spawn_api(
@@ -112,7 +159,7 @@ fn spawn_api(
     let Socket { listener, address } = socket;
     let scheme = if tls.is_some() { "https" } else { "http" };
     announce(&format!("API on {scheme}://{address}/api/v1"));
-    announce(&format!("web UI on {scheme}://{address}/"));
+    announce(&format!("web UI on {}", web_link(scheme, address)));
 
     tokio::spawn(async move {
         let outcome = match tls {
@@ -125,15 +172,17 @@ fn spawn_api(
     });
 }
 
-/// Listens for clients. Any address other than loopback requires tokens.
-fn bind_protected(purpose: &str, address: SocketAddr, tokens: &Tokens) -> Result<Socket, Failure> {
-    if tokens.0.is_empty() && !address.ip().is_loopback() {
-        let message = format!(
-            "{purpose} on {address} is reachable from other machines and needs a token: --token NAME:ROLE:TOKEN"
-        );
-        return Err(Failure::new(Exit::Invalid, message));
+/// Gives a socket the operator's tokens, or else one for the commands of this user.
+fn protect(socket: Socket, defined: &Tokens, args: &NodeArgs) -> Result<ProtectedSocket, Failure> {
+    if !defined.0.is_empty() {
+        local_token::remove_stale(socket.address);
+        return Ok(ProtectedSocket { socket, tokens: defined.clone(), local_token: None });
     }
-    bind(purpose, address)
+
+    let local_token = LocalToken::create(socket.address, args.data_dir.as_deref())?;
+    let secret = local_token.secret.clone();
+    let token = Token { client: ClientId::from(LOCAL_CLIENT), access: Access::Admin, secret };
+    Ok(ProtectedSocket { socket, tokens: Tokens(vec![token]), local_token: Some(local_token) })
 }
 
 fn bind(purpose: &str, address: SocketAddr) -> Result<Socket, Failure> {

@@ -74,6 +74,10 @@ pub(crate) struct NodeArgs {
     /// Directory with tls.crt and tls.key, to serve the API over TLS; reloaded when they change
     #[arg(long, value_name = "DIR", env = "HYPERSCALE_API_CERTS")]
     pub(crate) api_certs: Option<PathBuf>,
+    /// Serve the API as plain HTTP on an address beyond loopback, because a proxy in front of the
+    /// gate provides TLS
+    #[arg(long, env = "HYPERSCALE_API_BEHIND_PROXY")]
+    pub(crate) api_behind_proxy: bool,
     /// Address that serves only the probes /livez and /readyz, as plain HTTP and without a token
     #[arg(long, value_name = "ADDRESS", env = "HYPERSCALE_HEALTH")]
     pub(crate) health: Option<SocketAddr>,
@@ -94,7 +98,8 @@ pub(crate) struct NodeArgs {
     )]
     pub(crate) out: Vec<String>,
     /// API token, as NAME:ROLE:TOKEN with the roles view, run and admin; repeatable. Prefer the
-    /// environment variable or a file: other users of the machine can see flags
+    /// environment variable or a file: other users of the machine can see flags [default: a new token
+    /// in a private file, which your commands on this machine find]
     #[arg(
         long = "token",
         value_name = "NAME:ROLE:TOKEN",

@@ -17,7 +17,8 @@ fn a_post_without_a_body_needs_no_content_type_unless_a_browser_sends_it() {
         let mut stream = TcpStream::connect(api).unwrap();
         let head =
             format!("POST /api/v1/jobs/{job}/cancel HTTP/1.1\r\nhost: {api}\r\nconnection: close");
-        stream.write_all(format!("{head}\r\n{rest}").as_bytes()).unwrap();
+        let token = hyperscale_testkit::authorization_line(api);
+        stream.write_all(format!("{head}\r\n{token}{rest}").as_bytes()).unwrap();
         let mut status = [0; 12];
         stream.read_exact(&mut status).unwrap();
         String::from_utf8_lossy(&status[9..]).into_owned()

@@ -30,7 +30,6 @@ fn request_schemas() -> Map<String, Value> {
     generator.subschema_for::<api::Directive>();
     generator.subschema_for::<api::Draft>();
     generator.subschema_for::<api::Letters>();
-    generator.subschema_for::<api::Login>();
     generator.subschema_for::<api::NewToken>();
     generator.subschema_for::<api::NodeRef>();
     generator.subschema_for::<api::Note>();

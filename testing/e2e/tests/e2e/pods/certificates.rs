@@ -110,8 +110,6 @@ fn the_api_serves_tls_with_a_certificate_that_is_reloaded() {
 
     let live = curl(format!("--tls-max 1.2 https://{address}/livez"));
     assert!(live.stdout.starts_with("HTTP/1.1 200") && live.stdout.ends_with("live"), "{live}");
-    let login = curl(format!(r#"--json {{"token":"ann-secret"}} https://{address}/api/v1/login"#));
-    assert!(login.stdout.contains("; Secure"), "{login}");
     let trusted = format!("https://{address} --gate-ca root.crt");
     jobs(format!("{trusted} --api-token ann-secret")).expect(0);
     jobs(trusted.clone()).refuses(112, &["HYPERSCALE_TOKEN"]);
