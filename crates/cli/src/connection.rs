@@ -50,7 +50,7 @@ impl Connection {
             ))
         };
 
-        let text = match hyperscale_charset::read(path) {
+        let text = match files::open_input(path).and_then(hyperscale_charset::read_from) {
             Ok(text) => text,
             Err(error)
                 if matches!(

@@ -41,7 +41,7 @@ pub(crate) async fn run(
         out_flags: &args.outputs.outs,
         viewing: args.outputs.view(),
         load_test: &|file| source::load_test(file, args.load),
-        baseline_of: &|plan| args.outputs.baseline(Some(plan)),
+        baseline_of: &|plan| args.outputs.baseline(Some(plan), &[]),
     };
     hyperscale_runner::suite::run(input, location).await
 }

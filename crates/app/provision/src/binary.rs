@@ -29,7 +29,7 @@ impl Binary {
     pub fn open(path: &Path) -> Result<Self, Error> {
         let name = path.display();
         let unreadable = |error| Error::Invalid(format!("cannot read the binary {name}: {error}"));
-        let file = Arc::new(File::open(path).map_err(unreadable)?);
+        let file = Arc::new(hyperscale_system::files::open_input(path).map_err(unreadable)?);
         let size = file.metadata().map_err(unreadable)?.len();
 
         let mut header = Vec::new();

@@ -9,11 +9,12 @@ use hyperscale_results::{ClientVerdict, JobResult};
 use crate::client_verdicts;
 use crate::exit::{Exit, Failure};
 use crate::exit_rules::{ExitRules, LocustEnd, exit_of, tool_exit};
-use crate::frontend::{ShownRun, ViewOptions, frontend, report};
+use crate::frontend::{ShownRun, ViewOptions, frontend, report, say};
 use crate::locust::{LocustCommand, MasterEnd};
 use crate::outputs::baseline::{Baseline, BaselineOutcome};
 use crate::outputs::files::{self, Out};
 use crate::outputs::history::HistoryLocation;
+use crate::outputs::keeping::{self, Destinations};
 use crate::outputs::{row_files, screenshots};
 
 /// What a command wants of a run, wherever that takes place.
@@ -120,9 +121,14 @@ impl<'a> Ending<'a> {
         result.summary.tool_exit = tool_exit(result, rules);
 
         // Each part is shown or written even if another one has failed.
-        let shown = self.write_and_show(result);
-        let rows_written = row_files::write(self.outs, result, self.results_command);
+        let Destinations { outs, warnings } =
+            keeping::choose_destinations(self.outs, result, self.baseline.as_ref())?;
+        let shown = self.write_and_show(&outs, result);
+        let rows_written = row_files::write(&outs, result, self.results_command);
         let comparison_shown = compared.and_then(|comparison| comparison.show());
+        for warning in &warnings {
+            say(warning);
+        }
         first_failure([shown, rows_written, comparison_shown])?;
         Ok(exit_of(result, rules))
     }
@@ -145,10 +151,10 @@ impl<'a> Ending<'a> {
         self.viewing.is_stdout_taken || self.outs.iter().any(Out::is_stdout)
     }
 
-    fn write_and_show(&self, result: &JobResult) -> Result<(), Failure> {
-        let written = files::write(self.outs, result);
+    fn write_and_show(&self, outs: &[Out], result: &JobResult) -> Result<(), Failure> {
+        let written = files::write(outs, result);
 
-        let outs = if written.is_ok() { self.outs } else { &[] };
+        let outs = if written.is_ok() { outs } else { &[] };
         let is_stdout_taken = self.viewing.is_stdout_taken || outs.iter().any(Out::is_stdout);
         let shown = frontend().show_summary(&ShownRun {
             result,

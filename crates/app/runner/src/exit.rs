@@ -8,6 +8,7 @@ use std::process::ExitCode;
 
 use hyperscale_locust::LoadError;
 use hyperscale_node::NodeError;
+use hyperscale_system::files::ClaimError;
 
 /// The exit codes as the help shows them; `docs/reference/exit-codes.md` says more.
 pub const EXIT_CODES: &str = "Exit codes:
@@ -191,6 +192,12 @@ impl Failure {
 impl Display for Failure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.message)
+    }
+}
+
+impl From<ClaimError> for Failure {
+    fn from(error: ClaimError) -> Self {
+        Self::invalid(error)
     }
 }
 

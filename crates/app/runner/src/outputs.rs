@@ -4,11 +4,15 @@
 //! of a job. `stream` exports aggregated metrics while the job runs. `samples` records each
 //! single measurement, as k6 does. `row_files` writes the values of `save` steps and the log of
 //! failed requests, which arrive as rows in the result.
+//!
+//! Each output [claims](files::claim) its file before the load, so it cannot be an input or another
+//! output. [`keeping`] decides whether a result deserves to replace saved rows or a baseline.
 
 pub mod baseline;
 pub mod dashboard;
 pub mod files;
 pub mod history;
+pub mod keeping;
 pub mod recent_runs;
 pub mod row_files;
 mod row_formats;

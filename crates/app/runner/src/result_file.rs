@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
@@ -9,6 +10,7 @@ use hyperscale_migrate::ReadError;
 use hyperscale_model::Outcome;
 use hyperscale_results::compare::ComparedRun;
 use hyperscale_results::{JobResult, Latency, SUMMARY_SCHEMA, Summary};
+use hyperscale_system::files::open_input;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -90,13 +92,22 @@ pub fn files_at(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     Ok(files)
 }
 
+/// Returns the run in a file, if it has one. Unlike [`read`], this does not make it an input.
+pub(crate) fn peek(path: &Path) -> Option<StoredRun> {
+    parse(&File::open(path).and_then(read_limited).ok()?).ok()
+}
+
+/// Reads one byte more than a result may have, so that a larger file is recognized.
+fn read_limited(file: File) -> std::io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    file.take((FILE_MIB_MAX << 20) + 1).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
 /// Reads the run in a file of this or an earlier release.
 pub fn read(path: &Path) -> Result<StoredRun, Failure> {
     let name = path.display();
-    let mut bytes = Vec::new();
-    let read = std::fs::File::open(path)
-        .and_then(|file| file.take((FILE_MIB_MAX << 20) + 1).read_to_end(&mut bytes));
-    read.map_err(|error| {
+    let bytes = open_input(path).and_then(read_limited).map_err(|error| {
         let hint = match error.kind() {
             std::io::ErrorKind::NotFound => format!("; a run with `--out json={name}` creates it"),
             _ => String::new(),

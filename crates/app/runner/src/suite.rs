@@ -3,13 +3,12 @@
 //! All tests are compiled before the first one runs. A test can read a file that the `save` steps
 //! of an earlier test write. Such a test is compiled again when its turn comes.
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use hyperscale_plan::Plan;
 use hyperscale_report::{SkippedTest, Suite, SuiteTest};
 use hyperscale_results::JobResult;
-use hyperscale_system::paths::comparison_key;
+use hyperscale_system::files::{is_input, note_input, recheck_claims};
 
 use crate::compiled_test::Test;
 use crate::ending::RunOutcome;
@@ -83,18 +82,8 @@ struct Member {
     file: String,
     /// `None` if it reads a file that an earlier test saves, and so must be compiled after that one.
     test: Option<Test>,
-    outs: Vec<Out>,
-}
-
-impl Member {
-    /// A test that is not compiled yet may save files that later tests read.
-    const fn has_unknown_outputs(&self) -> bool {
-        self.test.is_none() && self.outs.is_empty()
-    }
-}
-
-fn invalid(message: impl Into<String>) -> Failure {
-    Failure::new(Exit::Invalid, message)
+    /// `None` if it cannot be compiled yet. It may then save files that later tests read.
+    outs: Option<Vec<Out>>,
 }
 
 /// The values of `--out`.
@@ -120,13 +109,12 @@ pub async fn run(mut input: SuiteInput<'_>, location: impl SuiteLocation) -> Res
     let tests = std::mem::take(&mut input.tests);
     let skipped = std::mem::take(&mut input.skipped);
     let input = &input;
+    tests.iter().for_each(note_input);
     let members = compile(input, &location, tests, &out_flags)?;
 
-    refuse_shared_files(&suite_outs, &members)?;
-    for member in &members {
-        files::clear(&member.outs)?;
-    }
-    files::clear(&suite_outs)?;
+    // Only saved rows pass from one test to the next. No other output may be any test's input.
+    let suite_outs = files::claim(suite_outs, "")?;
+    recheck_claims(&Vec::from_iter(saved_paths(&members)))?;
 
     let mut runner = SuiteRunner {
         input,
@@ -136,6 +124,7 @@ pub async fn run(mut input: SuiteInput<'_>, location: impl SuiteLocation) -> Res
         signals: Signals::new()?,
         suite: Suite { tests: Vec::new(), skipped },
         exits: Vec::new(),
+        earlier_outs: Vec::new(),
     };
     runner.run_all(members).await;
     runner.finish(&suite_outs)
@@ -152,6 +141,8 @@ struct SuiteRunner<'a, L> {
     suite: Suite,
     /// The exit code of each test in `suite`, in the same order.
     exits: Vec<Exit>,
+    /// The outputs of the tests so far, whose files later tests must not claim.
+    earlier_outs: Vec<Out>,
 }
 
 impl<L: SuiteLocation> SuiteRunner<'_, L> {
@@ -180,10 +171,13 @@ impl<L: SuiteLocation> SuiteRunner<'_, L> {
     /// Runs one test. `ended` receives the job's result, even if writing its outputs then fails.
     async fn run_one(&mut self, member: Member, ended: &mut RunOutcome) -> Result<Exit, Failure> {
         let input = self.input;
-        let (test, outs) = match member.test {
-            Some(test) => (test, member.outs),
-            None => compile_one(input, &self.location, &member.file, &self.out_flags)?,
+        let (test, outs) = match member {
+            Member { test: Some(test), outs: Some(outs), .. } => (test, outs),
+            Member { ref file, .. } => {
+                prepare((input.load_test)(file)?, &self.location, file, &self.out_flags)?
+            }
         };
+        self.earlier_outs.extend_from_slice(&outs);
         // If the flags ask for it, each test is compared with its own baseline run in the history.
         let baseline = (input.baseline_of)(&test.compiled.plan)?;
 
@@ -231,17 +225,22 @@ fn compile(
     let mut members: Vec<Member> = Vec::new();
     let mut failures: Vec<Failure> = Vec::new();
     for file in tests {
-        match compile_one(input, location, &file, out_flags) {
+        if members.iter().any(|member| member.outs.is_none()) {
+            members.push(Member { file, test: None, outs: None });
+            continue;
+        }
+
+        let loaded = (input.load_test)(&file);
+        if loaded.as_ref().is_err_and(|failure| names_saved_file(failure, &members)) {
+            members.push(Member { file, test: None, outs: None });
+            continue;
+        }
+
+        match loaded.and_then(|test| prepare(test, location, &file, out_flags)) {
             Ok((test, outs)) => {
                 // The test may have read an old version of a file that an earlier test will save.
-                let mut must_wait = members.iter().any(Member::has_unknown_outputs);
-                for saved in saved_paths(&members) {
-                    must_wait |= row_paths::is_input(saved, &test.compiled, &file)?;
-                }
-                members.push(Member { file, test: (!must_wait).then_some(test), outs });
-            }
-            Err(failure) if names_saved_file(&failure, &members) => {
-                members.push(Member { file, test: None, outs: Vec::new() });
+                let must_wait = saved_paths(&members).any(is_input);
+                members.push(Member { file, test: (!must_wait).then_some(test), outs: Some(outs) });
             }
             Err(failure) => {
                 failures.push(Failure::new(failure.exit(), format!("{file}: {failure}")))
@@ -260,27 +259,26 @@ fn compile(
     ))
 }
 
-fn compile_one(
-    input: &SuiteInput<'_>,
+/// Claims the outputs of a test, and adapts it to its location.
+fn prepare(
+    mut test: Test,
     location: &impl SuiteLocation,
     file: &str,
     out_flags: &OutFlags,
 ) -> Result<(Test, Vec<Out>), Failure> {
-    let mut test = (input.load_test)(file)?;
-
     // As for one test, the command line takes precedence.
     test.compiled
         .outputs
         .retain(|(kind, _)| out_flags.for_suite.iter().all(|out| kind_of(out) != kind));
     let own: Vec<String> =
         out_flags.per_test.iter().map(|out| out_flag_for_test(out, file)).collect();
-    let outs = row_paths::outputs_for(&own, &mut test.compiled, file)?;
+    let outs = row_paths::outputs_for(&own, &mut test.compiled, test.script.as_ref(), file)?;
     location.prepare_test(&mut test, &outs)?;
     Ok((test, outs))
 }
 
 fn saved_paths(members: &[Member]) -> impl Iterator<Item = &Path> {
-    let outs = members.iter().flat_map(|member| &member.outs);
+    let outs = members.iter().flat_map(|member| &member.outs).flatten();
     outs.filter(|out| out.is_saved_file()).map(Out::path)
 }
 
@@ -289,7 +287,7 @@ fn saved_paths(members: &[Member]) -> impl Iterator<Item = &Path> {
 fn names_saved_file(failure: &Failure, earlier: &[Member]) -> bool {
     let message = failure.to_string();
     let mut names = saved_paths(earlier).filter_map(|path| path.file_name()?.to_str());
-    names.any(|name| message.contains(name)) || earlier.iter().any(Member::has_unknown_outputs)
+    names.any(|name| message.contains(name))
 }
 
 /// Makes `html=report.html` into `html=report-login.html` for `login.yaml`.
@@ -307,25 +305,4 @@ fn out_flag_for_test(out: &str, test: &str) -> String {
     let (stem, ending) = name.split_at(name.find('.').unwrap_or(name.len()));
     let test = Path::new(test).file_stem().unwrap_or_default().display();
     format!("{kind}={}", Path::new(path).with_file_name(format!("{stem}-{test}{ending}")).display())
-}
-
-/// Refuses outputs that would replace each other, or a test.
-fn refuse_shared_files(suite_outs: &[Out], members: &[Member]) -> Result<(), Failure> {
-    let absolute =
-        |path: &Path| comparison_key(std::path::absolute(path).as_deref().unwrap_or(path));
-    let mut owners: BTreeMap<PathBuf, &str> =
-        members.iter().map(|member| (absolute(Path::new(&member.file)), "a test")).collect();
-
-    let test_outs = members.iter().map(|member| (member.file.as_str(), &member.outs[..]));
-    for (writer, outs) in [("the suite", suite_outs)].into_iter().chain(test_outs) {
-        for path in outs.iter().filter_map(Out::file) {
-            if let Some(owner) = owners.insert(absolute(path), writer) {
-                let path = path.display();
-                return Err(invalid(format!(
-                    "{writer} would overwrite {path} of {owner}; give each output its own path"
-                )));
-            }
-        }
-    }
-    Ok(())
 }

@@ -17,8 +17,8 @@ use hyperscale_plan::{
 use hyperscale_results::{duration, exact_rate, plain, pluralize, threshold_label};
 use hyperscale_runner::ending::RunOptions;
 use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_runner::outputs::files;
 use hyperscale_runner::outputs::files::Out;
-use hyperscale_runner::outputs::{files, row_paths};
 use hyperscale_runner::own_nodes::RunLocation;
 use hyperscale_runner::reach;
 use hyperscale_runner::reach::Checker;
@@ -222,16 +222,7 @@ pub(crate) async fn capacity(mut args: Box<CapacityArgs>) -> Result<Exit, Failur
     let first_trial = searcher.first();
     hyperscale_runner::gate::check_protocols(&first_trial.plan)?;
     // The baseline is the earlier run to compare the result with, if the flags ask for one.
-    let baseline = args.outputs.baseline(Some(&first_trial.plan))?;
-    row_paths::warn_of_shared_files(&outs);
-
-    // Remove the files of an earlier run, except for one that is this search's baseline.
-    files::clear(&files::without_baseline(
-        &outs,
-        &args.outputs.outs,
-        args.outputs.baseline_paths(),
-        &first_trial,
-    )?)?;
+    let baseline = args.outputs.baseline(Some(&first_trial.plan), &outs)?;
 
     let options = RunOptions::new(&outs, args.outputs.view(), baseline);
     if uses_gate {
@@ -297,7 +288,7 @@ impl CapacityArgs {
         if logs_failures || !test.plan.saved_files().is_empty() {
             say("warning: a search writes neither saved values nor a log of failed requests");
         }
-        Ok(outs)
+        files::claim(outs, &self.source)
     }
 
     /// Checks that the test and the flags allow a search, and plans its first trial.

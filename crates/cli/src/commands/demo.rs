@@ -48,16 +48,14 @@ pub(crate) async fn demo(mut args: DemoArgs) -> Result<Exit, Failure> {
     let url = format!("http://{}", target.address().map_err(cannot_start)?);
 
     let mut test = Test::from(compile_demo(&url, args.duration)?);
-    // This returns all outputs of the test. If one of them logs failed requests, it also changes
-    // the plan to record those. The test's path is empty, because the demo is built in.
-    let outs = row_paths::outputs_for(&args.outputs.outs, &mut test.compiled, "")?;
+    let outs = row_paths::outputs_for(&args.outputs.outs, &mut test.compiled, None, "")?;
 
     let server = target.handle();
     tokio::spawn(target.serve());
     say(&format!("target at {url}"));
 
     // The baseline is the earlier run to compare the result with, if the flags ask for one.
-    let baseline = args.outputs.baseline(Some(&test.compiled.plan))?;
+    let baseline = args.outputs.baseline(Some(&test.compiled.plan), &outs)?;
     let location = RunLocation::Local { cores: None };
     let options = RunOptions::new(&outs, args.outputs.view(), baseline);
     let opens_web_ui = false;

@@ -86,7 +86,7 @@ fn read_at_most(path: &Path, limit: u64) -> std::io::Result<Option<Vec<u8>>> {
     if path == Path::new("-") {
         std::io::stdin().take(limit + 1).read_to_end(&mut bytes)?;
     } else {
-        let file = std::fs::File::open(path)?;
+        let file = hyperscale_system::files::open_input(path)?;
         if file.metadata()?.len() > limit {
             return Ok(None);
         }

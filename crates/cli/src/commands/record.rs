@@ -13,6 +13,7 @@ use hyperscale_runner::browser::installed;
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_runner::signals::Signals;
 use hyperscale_system::devtools::{self, DevToolsPipes};
+use hyperscale_system::files::{OutputFile, Readers};
 use tokio::sync::mpsc;
 
 use crate::console::print::say;
@@ -48,6 +49,8 @@ pub(crate) async fn record(args: RecordArgs) -> Result<Exit, Failure> {
     let writes_test_file = true;
     args.flags.check(writes_test_file)?;
     args.save.iter().try_for_each(|path| args.flags.may_write(path))?;
+    args.flags.claim(&args.flags.test_file)?;
+    let saved = args.save.as_deref().map(|path| OutputFile::claim(path, "--save")).transpose()?;
     if !is_web_url(&args.url) {
         let message = format!("`{}` is not a URL; begin it with http:// or https://", args.url);
         return Err(Failure::new(Exit::Invalid, message));
@@ -64,10 +67,9 @@ pub(crate) async fn record(args: RecordArgs) -> Result<Exit, Failure> {
         "WebSockets are not recorded; for them, import a HAR file from the browser's developer tools",
     );
 
-    if let Some(path) = &args.save {
+    if let Some(file) = &saved {
         // The recording contains passwords and cookies.
-        let is_private = true;
-        write_file(path, &bytes, is_private)?;
+        write_file(file, &bytes, Readers::OnlyOwner)?;
     }
     // A recording has no Postman environment, no settings for a log replay, and no files to read.
     let input =

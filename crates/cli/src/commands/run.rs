@@ -2,7 +2,7 @@
 
 use hyperscale_runner::ending::{RunOptions, RunOutcome};
 use hyperscale_runner::exit::{Exit, Failure};
-use hyperscale_runner::outputs::files::{self, Out};
+use hyperscale_runner::outputs::files::Out;
 use hyperscale_runner::outputs::row_paths;
 use hyperscale_runner::own_nodes::RunLocation;
 use hyperscale_runner::reach::Checker;
@@ -82,9 +82,12 @@ pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
         }
         None => source::load_test(source, &args.load)?,
     };
-    // This returns all outputs of the test. If one of them logs failed requests, it also changes
-    // the plan to record those.
-    let outs = row_paths::outputs_for(&args.outputs.outs, &mut test.compiled, source)?;
+    let outs = row_paths::outputs_for(
+        &args.outputs.outs,
+        &mut test.compiled,
+        test.script.as_ref(),
+        source,
+    )?;
     if let Some(script) = &test.script {
         // Outputs such as `--out json` have aggregated metrics here, but raw samples in k6.
         k6::warn_of_outs(script, &args.outputs.outs);
@@ -95,17 +98,9 @@ pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
         return Box::pin(crate::debug::debug(test, args.step.as_deref(), &args.outputs)).await;
     }
 
-    let baseline = args.outputs.baseline(Some(&test.compiled.plan))?;
-    // Files of an earlier run are stale, except for one that is this run's baseline.
-    // `prepare_location` removes the stale files, but keeps those of `save` steps.
-    let stale = files::without_baseline(
-        &outs,
-        &args.outputs.outs,
-        args.outputs.baseline_paths(),
-        &test.compiled,
-    )?;
+    let baseline = args.outputs.baseline(Some(&test.compiled.plan), &outs)?;
     // There is no location after `--dry-run`, which only prints the Kubernetes objects.
-    let Some(location) = prepare_location(&args, &mut test, &stale).await? else {
+    let Some(location) = prepare_location(&args, &mut test).await? else {
         return Ok(Exit::Passed);
     };
     let options = RunOptions::new(&outs, args.outputs.view(), baseline);
@@ -138,11 +133,10 @@ impl SuiteLocation for OwnNodes<'_> {
         signals: &mut Signals,
         ended: &mut RunOutcome,
     ) -> Result<Exit, Failure> {
-        // No stale output files are passed here. The suite has removed them at its start, but only
-        // for the tests that it could compile then. For a local run without `--force`, this also
-        // checks that the target responds, which can take a while.
+        // For a local run without `--force`, this also checks that the target responds, which can
+        // take a while.
         let location = tokio::select! {
-            location = prepare_location(self.args, &mut test, &[]) => location?,
+            location = prepare_location(self.args, &mut test) => location?,
             failure = interrupt_before_start(signals) => return Err(failure),
         };
         // Only `--dry-run` yields no location, and the suite has rejected that flag.
@@ -172,13 +166,11 @@ fn check_debug_run(args: &RunArgs, test: &Test, outs: &[Out]) -> Result<(), Fail
     Ok(())
 }
 
-/// Chooses where a test runs, and removes its `stale` output files. For a local run, it also checks
-/// that the target responds; with `--on`, a worker's machine does that. Returns `None` after
-/// `--dry-run`.
+/// Chooses where a test runs. For a local run, it also checks that the target responds; with `--on`,
+/// a worker's machine does that. Returns `None` after `--dry-run`.
 async fn prepare_location(
     args: &RunArgs,
     Test { compiled, .. }: &mut Test,
-    stale: &[Out],
 ) -> Result<Option<RunLocation>, Failure> {
     let location = args.platform.location(args.load.cores, args.force, compiled).await?;
     let Some(location) = location else { return Ok(None) };
@@ -188,7 +180,6 @@ async fn prepare_location(
         check_local_worker(compiled)?;
     }
 
-    files::clear(stale)?;
     if is_local && !args.force {
         reach::check(&compiled.plan, &compiled.secrets, hyperscale_protocols::ALL, Checker::Client)
             .await?;

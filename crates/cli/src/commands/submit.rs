@@ -81,12 +81,10 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     }
     let Test { mut compiled, script, locustfile } = source::load_test(source, &args.load)?;
     request_resources(&args, &mut compiled.plan.run)?;
-    // This returns all outputs of the test. If one of them logs failed requests, it also changes
-    // the plan to record those.
-    let outs = row_paths::outputs_for(&args.outputs.outs, &mut compiled, source)?;
+    let outs = row_paths::outputs_for(&args.outputs.outs, &mut compiled, script.as_ref(), source)?;
     check_script_flags(&args, script.as_ref())?;
 
-    let baseline = args.outputs.baseline(Some(&compiled.plan))?;
+    let baseline = args.outputs.baseline(Some(&compiled.plan), &outs)?;
     if !args.watch && baseline.as_ref().is_some_and(Baseline::is_strict) {
         let message = "--baseline-runs, --baseline=FILE and --tolerance need the result of the \
                        job; add --watch";

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use hyperscale_demo_server::{Target, acceptor};
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_runner::signals::Signals;
-use hyperscale_system::files::create_output;
+use hyperscale_system::files::{OutputFile, Readers};
 use hyperscale_system::process::Signal;
 
 use crate::flags::values;
@@ -54,11 +54,11 @@ async fn listen(args: TargetArgs) -> Result<Exit, Failure> {
         let (acceptor, pem) = acceptor(names)
             .map_err(|error| Failure::internal("cannot create a certificate", &error))?;
         if let Some(path) = &args.tls_ca {
-            create_output(path).and_then(|mut file| file.write_all(pem.as_bytes())).map_err(
-                |error| {
+            OutputFile::claim(path, "the certificate")?
+                .replace(pem.as_bytes(), Readers::Usual)
+                .map_err(|error| {
                     Failure::caused(Exit::Io, &format!("cannot write {}", path.display()), &error)
-                },
-            )?;
+                })?;
         }
         Some(acceptor)
     } else {

@@ -2,18 +2,17 @@
 
 use hyperscale_runner::ending::{RunOptions, RunOutcome};
 use hyperscale_runner::exit::{Exit, Failure};
-use hyperscale_runner::outputs::{files, row_paths, samples};
+use hyperscale_runner::outputs::{files, samples};
 use hyperscale_runner::watching::{self, Watcher};
 
 use crate::flags::gate::WatchArgs;
 use crate::gate;
 
 pub(crate) async fn watch(args: WatchArgs) -> Result<Exit, Failure> {
-    let outs = files::parse(&args.outputs.outs)?;
+    let outs = files::claim(files::parse(&args.outputs.outs)?, "")?;
     samples::refuse_late(&outs)?;
-    row_paths::warn_of_shared_files(&outs);
     let job = gate::job_id(&args.job)?;
-    let baseline = args.outputs.baseline(None)?;
+    let baseline = args.outputs.baseline(None, &outs)?;
 
     let api = gate::api(&args.gate)?;
     let options = RunOptions::new(&outs, args.outputs.view(), baseline);

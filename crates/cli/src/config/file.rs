@@ -62,7 +62,8 @@ impl File {
             Failure::caused(Exit::Io, &format!("cannot read the configuration {name}"), error)
         };
 
-        let file = std::fs::File::open(path).map_err(|error| unreadable(&error))?;
+        let file =
+            hyperscale_system::files::open_input(path).map_err(|error| unreadable(&error))?;
         let text = hyperscale_charset::read_from(file.take(FILE_BYTES_MAX));
         let text = text.map_err(|error| unreadable(&error))?;
         Self::parse(&name, &text)

@@ -4,8 +4,10 @@ use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::Path;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use hyperscale_results::{plain, utc};
+use hyperscale_system::files::{ClaimError, OutputFile};
 use serde_json::{Map, json};
 
 static LOG: OnceLock<K6Log> = OnceLock::new();
@@ -55,8 +57,17 @@ enum Sink {
     Stderr,
     Stdout,
     Nowhere,
-    /// Takes entries of at least this level.
-    File(File, Level),
+    File(LogFile),
+}
+
+#[derive(Debug)]
+struct LogFile {
+    file: File,
+    /// It takes entries of at least this level.
+    level: Level,
+    claim: OutputFile,
+    /// Set if the script has turned out to read this file. The log then goes to standard error.
+    is_input: AtomicBool,
 }
 
 impl Sink {
@@ -85,8 +96,9 @@ impl Sink {
             other => return Err(LogOutputError::UnknownLevel(other.to_owned())),
         };
 
-        match hyperscale_system::files::append_to_output(Path::new(path)) {
-            Ok(file) => Ok(Self::File(file, level)),
+        let claim = OutputFile::claim(Path::new(path), "--log-output")?;
+        match claim.append() {
+            Ok(file) => Ok(Self::File(LogFile { file, level, claim, is_input: false.into() })),
             Err(source) => Err(LogOutputError::Open { path: path.to_owned(), source }),
         }
     }
@@ -101,6 +113,8 @@ pub(crate) enum LogOutputError {
     UnknownLevel(String),
     #[error("cannot write {path}: {source}")]
     Open { path: String, source: io::Error },
+    #[error(transparent)]
+    Claim(#[from] ClaimError),
 }
 
 /// A log in one of k6's formats.
@@ -132,12 +146,21 @@ impl K6Log {
         LOG.get()
     }
 
+    /// Refuses a log file that the script has read. The log starts before the script is loaded.
+    pub(crate) fn refuse_input() -> Result<(), ClaimError> {
+        let Some(Self { sink: Sink::File(log), .. }) = Self::started() else { return Ok(()) };
+        log.claim.recheck().inspect_err(|_| log.is_input.store(true, Ordering::Relaxed))
+    }
+
     pub(crate) fn write(&self, level: Level, message: &str, fields: &[(&str, &str)]) {
         let line = self.line(level, message, fields);
         let written = match &self.sink {
             Sink::Stderr => io::stderr().write_all(line.as_bytes()),
             Sink::Stdout => io::stdout().write_all(line.as_bytes()),
-            Sink::File(file, least) if level >= *least => (&*file).write_all(line.as_bytes()),
+            Sink::File(log) if log.is_input.load(Ordering::Relaxed) => {
+                io::stderr().write_all(line.as_bytes())
+            }
+            Sink::File(log) if level >= log.level => (&log.file).write_all(line.as_bytes()),
             Sink::File(..) | Sink::Nowhere => Ok(()),
         };
         if written.is_err() {

@@ -8,6 +8,7 @@ use hyperscale_results::compare::{MismatchKind, Tolerance};
 use hyperscale_runner::exit::Failure;
 use hyperscale_runner::frontend::{ProgressStyle, ViewOptions};
 use hyperscale_runner::outputs::baseline::{Baseline, BaselineOptions};
+use hyperscale_runner::outputs::files::Out;
 
 use crate::console::style::disables_colors;
 use crate::flags::address::Against;
@@ -103,9 +104,14 @@ impl OutputArgs {
 
     /// Reads the baseline, if the flags ask for one. With the `plan` of a run that is yet to start, a
     /// file of another test is refused.
-    pub(crate) fn baseline(&self, plan: Option<&Plan>) -> Result<Option<Baseline>, Failure> {
+    pub(crate) fn baseline(
+        &self,
+        plan: Option<&Plan>,
+        outs: &[Out],
+    ) -> Result<Option<Baseline>, Failure> {
         let options = BaselineOptions {
             paths: self.baseline_paths(),
+            outs,
             recent_runs: self.baseline_runs,
             tolerance: self.tolerance,
             accepted: &self.accept.accept,

@@ -4,9 +4,8 @@ mod deletions;
 mod verifying;
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use hyperscale_import::{
     Accounts, Count, Format, INPUT_BYTES_MAX, Imported, Options, Replay, Replayed, Report,
@@ -15,9 +14,7 @@ use hyperscale_import::{
 use hyperscale_plan::Plan;
 use hyperscale_results::{count, plain, pluralize};
 use hyperscale_runner::exit::{Exit, Failure};
-use hyperscale_system::files::{
-    check_names, create_output, create_private, is_device, restrict_to_owner,
-};
+use hyperscale_system::files::{OutputFile, Readers, check_names, is_device, read_input};
 use hyperscale_system::paths::{canonicalize, is_share_or_device, with_slashes};
 use hyperscale_system::shell;
 
@@ -67,6 +64,9 @@ pub(crate) struct ImportFlags {
     /// Keep the recorded length of pauses. By default, each varies from 50% to 150% of that length
     #[arg(long)]
     pub(crate) exact_pauses: bool,
+    /// The files of the import. They stay its own when `--verify` reads and rewrites them.
+    #[arg(skip)]
+    claims: Arc<Mutex<Vec<OutputFile>>>,
 }
 
 /// The source of an import.
@@ -129,6 +129,13 @@ impl ImportFlags {
         let message =
             format!("{} already exists; name another file, or add --force", path.display());
         Err(Failure::new(Exit::Io, message))
+    }
+
+    /// Claims a file of the test. Even `--force` does not allow an input of the import.
+    pub(crate) fn claim(&self, path: &Path) -> Result<OutputFile, Failure> {
+        let claim = OutputFile::claim(path, "the imported test")?;
+        self.claims.lock().unwrap_or_else(PoisonError::into_inner).push(claim.clone());
+        Ok(claim)
     }
 }
 
@@ -193,7 +200,7 @@ fn read_accounts(flags: &ImportFlags) -> Result<Option<AccountsFile>, Failure> {
     let unreadable = |error| Failure::cannot_read(file, &error);
 
     let path = relative_path(directory_of(&flags.test_file), file).map_err(unreadable)?;
-    let bytes = std::fs::read(file).map_err(unreadable)?;
+    let bytes = read_input(file).map_err(unreadable)?;
     Ok(Some(AccountsFile { path: with_slashes(&path), bytes }))
 }
 
@@ -299,7 +306,7 @@ fn read_below(directory: &Path, path: &str) -> Option<Vec<u8>> {
     if is_hidden || !metadata.is_file() || metadata.len() > INPUT_BYTES_MAX as u64 {
         return None;
     }
-    std::fs::read(file).ok()
+    read_input(file).ok()
 }
 
 /// Writes a test with its supporting files. It replaces `earlier`, the version that this command
@@ -320,16 +327,18 @@ fn write(
 
     // All paths are checked first, so that a conflict does not leave half of a new test behind.
     let files = files_to_write(imported, &flags.test_file);
+    let mut claims = Vec::new();
     for NewFile { path, .. } in &files {
         let is_from_earlier =
             earlier.is_some() && (*path == flags.test_file || path.ends_with(".gitignore"));
         if !is_from_earlier {
             flags.may_write(path)?;
         }
+        claims.push(flags.claim(path)?);
     }
 
-    for file in &files {
-        write_file(&file.path, file.content, file.is_private)?;
+    for (file, claim) in files.iter().zip(&claims) {
+        write_file(claim, file.content, file.readers)?;
     }
     // The first line of the test file points editors to this JSON schema.
     write_schema_beside(&flags.test_file)
@@ -338,7 +347,7 @@ fn write(
 struct NewFile<'a> {
     path: PathBuf,
     content: &'a [u8],
-    is_private: bool,
+    readers: Readers,
 }
 
 /// Lists the files of a test in the order of writing, so that Git ignores secrets before they
@@ -349,18 +358,18 @@ fn files_to_write<'a>(imported: &'a Imported, test_file: &Path) -> Vec<NewFile<'
 
     if let Some(secret) = imported.secrets.keys().next() {
         let path = directory.join(secret).with_file_name(".gitignore");
-        files.push(NewFile { path, content: b"*\n", is_private: true });
+        files.push(NewFile { path, content: b"*\n", readers: Readers::OnlyOwner });
     }
     for (path, content) in &imported.files {
-        files.push(NewFile { path: directory.join(path), content, is_private: false });
+        files.push(NewFile { path: directory.join(path), content, readers: Readers::Usual });
     }
     for (path, secret) in &imported.secrets {
         let content = secret.as_bytes();
-        files.push(NewFile { path: directory.join(path), content, is_private: true });
+        files.push(NewFile { path: directory.join(path), content, readers: Readers::OnlyOwner });
     }
 
     let content = imported.text.as_bytes();
-    files.push(NewFile { path: test_file.to_owned(), content, is_private: false });
+    files.push(NewFile { path: test_file.to_owned(), content, readers: Readers::Usual });
     files
 }
 
@@ -376,30 +385,20 @@ pub(crate) fn write_schema_beside(test: &Path) -> Result<(), Failure> {
         .map_err(|error| Failure::cannot_write(&path, &error))
 }
 
-/// Writes a file, and creates its directory. Only the owner can read a private file.
-pub(crate) fn write_file(path: &Path, content: &[u8], is_private: bool) -> Result<(), Failure> {
+/// Writes a file, and creates its directory.
+pub(crate) fn write_file(
+    file: &OutputFile,
+    content: &[u8],
+    readers: Readers,
+) -> Result<(), Failure> {
+    let path = file.path();
     let write = || {
-        if is_device(path) {
-            return create_output(path)?.write_all(content);
+        if !is_device(path) {
+            std::fs::create_dir_all(directory_of(path))?;
         }
-
-        std::fs::create_dir_all(directory_of(path))?;
-        let mut file = if is_private { overwrite_private(path)? } else { create_output(path)? };
-        file.write_all(content)
+        file.replace(content, readers)
     };
     write().map_err(|error| Failure::cannot_write(path, &error))
-}
-
-/// Creates or truncates a file, which is private before anything is written to it.
-fn overwrite_private(path: &Path) -> std::io::Result<File> {
-    match create_private(path) {
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-            let file = create_output(path)?;
-            restrict_to_owner(path)?;
-            Ok(file)
-        }
-        created => created,
-    }
 }
 
 fn print_report(imported: &Imported, shown: &str) {

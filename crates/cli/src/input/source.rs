@@ -117,7 +117,7 @@ fn name_partial_run(plan: &mut Plan, args: &LoadArgs) {
         suffix = format!(" (only {names})");
     }
     if args.smoke {
-        suffix.push_str(" (smoke run)");
+        suffix.push_str(hyperscale_runner::outputs::keeping::SMOKE_RUN_SUFFIX);
     }
 
     let room = NAME_CHARS_MAX - suffix.chars().count();

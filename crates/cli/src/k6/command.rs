@@ -6,13 +6,14 @@ mod run;
 
 use std::env::consts::{ARCH, OS};
 use std::ffi::OsString;
-use std::io::{Read as _, Write as _};
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use clap::ArgMatches;
 use clap::error::ErrorKind;
 use hyperscale_k6::{Dialect, K6_VERSION, Loaded, Settings, SettingsError, Values, fetch};
 use hyperscale_runner::exit::{Exit, Failure};
+use hyperscale_system::files::{OutputFile, Readers, note_input};
 use hyperscale_wire::SOFTWARE;
 pub(crate) use line::K6Args;
 use serde_json::json;
@@ -118,8 +119,9 @@ fn archive(matches: &ArgMatches) -> Result<(), Failure> {
     k6::warn(&loaded.notices);
 
     match file_argument(matches, "archive-out") {
-        Some(path) => hyperscale_system::files::create_output(path)
-            .and_then(|mut file| file.write_all(&bytes))
+        Some(path) => OutputFile::claim(path, "the archive")
+            .map_err(std::io::Error::from)
+            .and_then(|file| file.replace(&bytes, Readers::Usual))
             .map_err(|error| usage(format!("cannot write {}: {error}", path.display()))),
         None => print_bytes(&bytes),
     }
@@ -153,6 +155,9 @@ fn read_settings(matches: &ArgMatches, script_use: ScriptUse) -> Result<Settings
     settings.is_local = true; // `run` changes this for `--gate` and `--on`.
 
     // The log starts first, so that an error in the file has the requested format.
+    if let Some(script) = file_argument(matches, "file") {
+        note_input(script);
+    }
     start_log(&settings)?;
     settings.read_file(default_config_file().as_deref()).map_err(settings_failure)?;
     Ok(settings)
@@ -203,7 +208,10 @@ fn load(matches: &ArgMatches, settings: Settings) -> Result<Loaded, Failure> {
             (Path::new("stdin.js"), Some(bytes))
         }
     };
-    Loaded::new(path, piped, settings, &fetch).map_err(|error| k6::failure(Dialect::K6, error))
+    let loaded = Loaded::new(path, piped, settings, &fetch);
+
+    K6Log::refuse_input().map_err(|error| usage(error.to_string()))?;
+    loaded.map_err(|error| k6::failure(Dialect::K6, error))
 }
 
 /// Returns the path in an argument, or `None` for `-`, which means standard input or output.

@@ -9,7 +9,7 @@ use hyperscale_plan::Secrets;
 use hyperscale_results::plain;
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_runner::frontend::TestConsole;
-use hyperscale_system::files::{append_to_output, create_output};
+use hyperscale_system::files::OutputFile;
 use hyperscale_terminal::Log;
 
 use crate::console::k6_log::{K6Log, Level};
@@ -29,9 +29,10 @@ impl Console {
     /// Opens the console of a script. Only in k6's dialect is an existing file appended to.
     pub(crate) fn of(script: &Script) -> Result<Self, Failure> {
         let open = |path: &str| {
+            let output = OutputFile::claimed(Path::new(path))?;
             let (file, exit) = match script.settings.dialect {
-                Dialect::Own => (create_output(Path::new(path)), Exit::Io),
-                Dialect::K6 => (append_to_output(Path::new(path)), Exit::Usage),
+                Dialect::Own => (output.create(), Exit::Io),
+                Dialect::K6 => (output.append(), Exit::Usage),
             };
             file.map_err(|error| Failure::caused(exit, &format!("cannot write {path}"), &error))
         };
@@ -41,7 +42,8 @@ impl Console {
 
     /// Opens the file of `--console-output` again, for lines that are logged after the load.
     pub(super) fn appending_to(path: &str) -> Result<Self, Failure> {
-        let file = append_to_output(Path::new(path))
+        let file = OutputFile::claimed(Path::new(path))?
+            .append()
             .map_err(|error| Failure::caused(Exit::Io, &format!("cannot write {path}"), &error))?;
         Ok(Self { file: Some(file), ..Self::default() })
     }

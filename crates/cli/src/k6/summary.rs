@@ -7,10 +7,11 @@ use std::rc::Rc;
 use hyperscale_k6::{
     Dialect, HttpRequest, HttpResponse, Script, ScriptFailures, ScriptIo, SummaryOptions,
 };
+use hyperscale_model::JobId;
 use hyperscale_results::{JobResult, plain};
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_runner::frontend::TestConsole as _;
-use hyperscale_system::files::create_output;
+use hyperscale_system::files::{OutputFile, Readers};
 
 use super::console::Console;
 use crate::console::k6_log::{K6Log, Level};
@@ -82,9 +83,7 @@ pub(crate) fn show(
     };
     match hyperscale_k6::handle_summary(script, result, Rc::new(host)) {
         Ok(Some(files)) => {
-            for (path, bytes) in &files {
-                write_custom_summary(path, bytes)?;
-            }
+            write_custom_summary(&files, result.summary.job)?;
             return Ok(None);
         }
         // The script has no `handleSummary()`, or that function has returned nothing.
@@ -106,18 +105,41 @@ fn is_requested(script: &Script) -> bool {
 fn export(script: &Script, result: &JobResult, path: &str) -> Result<(), Failure> {
     let json = hyperscale_k6::export(result, script)
         .map_err(|error| Failure::new(Exit::ScriptFailed, error.to_string()))?;
-    write(path, json.as_bytes())
+    write(&OutputFile::claimed(Path::new(path))?, json.as_bytes())
 }
 
-/// Writes one entry of what `handleSummary()` has returned. As in k6, a file that cannot be written
-/// does not change the exit code.
-fn write_custom_summary(destination: &str, bytes: &[u8]) -> Result<(), Failure> {
-    match destination {
-        "stdout" => print_bytes(bytes)?,
-        "stderr" => drop(std::io::stderr().write_all(bytes)),
-        path => write(path, bytes).unwrap_or_else(log_failure),
+/// Writes what `handleSummary()` has returned. As in k6, a file that cannot be written does not
+/// change the exit code.
+///
+/// The paths are not known before the load. One that is an input or another output fails the
+/// command, and its content goes to a file beside it.
+fn write_custom_summary(entries: &[(String, Vec<u8>)], job: JobId) -> Result<(), Failure> {
+    let mut claims = Vec::new();
+    let mut refusals = Vec::new();
+    for (destination, bytes) in entries {
+        match destination.as_str() {
+            "stdout" => print_bytes(bytes)?,
+            "stderr" => drop(std::io::stderr().write_all(bytes)),
+            name => {
+                let path = Path::new(name);
+                let file = match OutputFile::claim(path, &format!("`{name}` of handleSummary()")) {
+                    Ok(file) => file,
+                    Err(refusal) => {
+                        let beside = OutputFile::beside(path, &job.to_string())?;
+                        refusals.push(format!(
+                            "{refusal}; for now, it is in {}",
+                            beside.path().display()
+                        ));
+                        beside
+                    }
+                };
+                write(&file, bytes).unwrap_or_else(log_failure);
+                claims.push(file);
+            }
+        }
     }
-    Ok(())
+
+    if refusals.is_empty() { Ok(()) } else { Err(Failure::new(Exit::Io, refusals.join("\n"))) }
 }
 
 fn print_built_in_summary(
@@ -156,10 +178,8 @@ pub(crate) fn report_marked_failures(result: &JobResult) {
     }
 }
 
-fn write(path: &str, bytes: &[u8]) -> Result<(), Failure> {
-    let path = Path::new(path);
-    let written = create_output(path).and_then(|mut file| file.write_all(bytes));
-    written.map_err(|error| Failure::cannot_write(path, &error))
+fn write(file: &OutputFile, bytes: &[u8]) -> Result<(), Failure> {
+    file.replace(bytes, Readers::Usual).map_err(|error| Failure::cannot_write(file.path(), &error))
 }
 
 #[cfg(test)]

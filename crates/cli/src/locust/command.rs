@@ -18,7 +18,7 @@ use hyperscale_runner::ending::{RunOptions, RunOutcome};
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_runner::frontend::{ProgressStyle, ViewOptions};
 use hyperscale_runner::locust::{LocustCommand, fit_deadline_to_gate, live_control_on, try_submit};
-use hyperscale_runner::outputs::{files, row_paths, samples};
+use hyperscale_runner::outputs::{row_paths, samples};
 use hyperscale_runner::own_nodes::{self};
 use hyperscale_runner::watching::{ClientCode, Watcher};
 use hyperscale_runner::{Test, watching};
@@ -286,10 +286,8 @@ async fn run(
 ) -> Result<Option<Exit>, Failure> {
     args.given.record(&mut test.compiled, None);
 
-    // This returns all outputs of the test. If one of them logs failed requests, it also changes
-    // the plan to record those. With an empty test path, files are relative to the working
-    // directory.
-    let outs = row_paths::outputs_for(&args.outs, &mut test.compiled, "")?;
+    // With an empty test path, files are relative to the working directory.
+    let outs = row_paths::outputs_for(&args.outs, &mut test.compiled, None, "")?;
 
     // Locust prints the progress itself.
     let is_colorless = disables_colors(std::env::var_os("NO_COLOR").as_deref());
@@ -305,8 +303,6 @@ async fn run(
         let location = args.platform.location(cores, is_forced, &mut test.compiled).await?;
         // There is no location after `--dry-run`, which only prints the Kubernetes objects.
         let Some(location) = location else { return Ok(Some(Exit::Passed)) };
-        // Output files of an earlier run must not be mistaken for new ones.
-        files::clear(&outs)?;
         return Box::pin(own_nodes::run(location, test, options, args.open, ended)).await.map(Some);
     }
 
@@ -318,7 +314,6 @@ async fn run(
     // The workers write raw samples, so the settings of those outputs are sent with the job.
     // `Persistent` means that the workers and their files outlive the test.
     samples::attach_to_test(&outs, &mut compiled, samples::WorkerLifetime::Persistent)?;
-    files::clear(&outs)?;
 
     let api = gate::api(&args.gate)?;
     let job = if locustfile.as_ref().is_some_and(Locustfile::outlives_job) {

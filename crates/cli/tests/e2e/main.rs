@@ -15,7 +15,10 @@ mod failover;
 mod importing;
 mod k6_extensions;
 mod k6_results;
+mod kept_files;
 mod lifecycle;
+#[cfg(unix)]
+mod local_tokens;
 #[cfg(unix)]
 mod missing_browser;
 #[cfg(unix)]

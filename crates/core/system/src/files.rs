@@ -1,13 +1,18 @@
 //! Private files, durable renames, and the files and devices that receive a user's output.
 //!
+//! A command reads the user's files with [`open_input`], and writes them through an [`OutputFile`].
+//! That is how no output can destroy an input, or another output.
+//!
 //! A *private* file or directory is accessible only to its owner. On Unix, it has the mode 0600 or
 //! 0700. On Windows, its access control list names only the current user, and inherits nothing.
 //!
 //! A file system without permissions, such as FAT, ignores this on both systems. Creating a private
 //! file there succeeds, because a USB drive is a reasonable place for the key of a CA.
 
+mod inputs;
 mod links;
 mod names;
+mod output;
 #[cfg(test)]
 mod tests;
 #[cfg(unix)]
@@ -15,14 +20,16 @@ mod unix;
 #[cfg(windows)]
 mod windows;
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io;
 use std::path::Path;
 
 use tempfile::TempDir;
 
-pub use self::links::follow_links;
+pub use self::inputs::{is_input, note_input, open_input, read_input};
+pub use self::links::{follow_links, is_same_destination};
 pub use self::names::{check_name, check_names, to_valid_name};
+pub use self::output::{ClaimError, OutputFile, Readers, Replacement, recheck_claims};
 #[cfg(unix)]
 use self::unix as platform;
 #[cfg(windows)]
@@ -216,24 +223,6 @@ pub fn is_device(path: &Path) -> bool {
 /// If the path names a descriptor that is not open for writing.
 pub fn check_device(path: &Path) -> io::Result<()> {
     platform::check_device(path)
-}
-
-/// Creates or truncates a file that a user has named, or opens a [device](is_device).
-///
-/// # Errors
-///
-/// If the [name is invalid](check_names), or the file cannot be opened.
-pub fn create_output(path: &Path) -> io::Result<File> {
-    platform::open_output(path, OpenOptions::new().write(true).create(true).truncate(true))
-}
-
-/// Like [`create_output`], but appends to an existing file.
-///
-/// # Errors
-///
-/// If the [name is invalid](check_names), or the file cannot be opened.
-pub fn append_to_output(path: &Path) -> io::Result<File> {
-    platform::open_output(path, OpenOptions::new().append(true).create(true))
 }
 
 /// Whether a write has failed because of a closed pipe, or a terminal that hung up.

@@ -10,7 +10,7 @@ use crate::record::{Cell, Record, Records};
 use crate::suspicious_rows::{
     has_rows_in_quotes, is_footer, is_ruler_or_subtitle, is_units_row, may_name_only_column,
 };
-use crate::{DetectedFormat, FileKind, Options, ReadError, ReadWarning, Sink, Table};
+use crate::{DetectedFormat, FileKind, Options, ReadError, ReadWarning, Sink, Table, formulas};
 
 /// Passes all rows to `sink`, and returns the columns, the detected format, and any warnings.
 pub(crate) fn read<'a>(
@@ -43,8 +43,11 @@ pub(crate) fn read<'a>(
     }
 
     let first_row_width = sampled_rows.first().map_or(layout.width, |first| first.cells.len());
+    // A program that quotes every text also quotes the header, which a `save` step never does.
+    let may_escape = delimiter.is_some() && first.cells.iter().all(|cell| !cell.is_quoted);
+    let trim = options.trim;
     let mut reader =
-        RowReader { layout, first_row_width, delimiter, trim: options.trim, warnings, sink };
+        RowReader { layout, first_row_width, delimiter, trim, may_escape, warnings, sink };
     reader.read_all(sampled_rows, records)?;
 
     let detected = DetectedFormat {
@@ -106,6 +109,8 @@ struct RowReader<'s> {
     delimiter: Option<char>,
     /// Whether to remove spaces around values. With `None`, they are kept with a warning.
     trim: Option<bool>,
+    /// Whether values in quotes may be [escaped formulas](formulas).
+    may_escape: bool,
     warnings: Vec<ReadWarning>,
     sink: Sink<'s>,
 }
@@ -159,6 +164,7 @@ impl RowReader<'_> {
     fn values<'r>(&self, record: &'r Record<'_>) -> Vec<&'r str> {
         let value = |&position: &usize| match record.cells.get(position) {
             Some(cell) if self.trim == Some(true) && !cell.is_quoted => cell.text.trim(),
+            Some(cell) if self.may_escape && cell.is_quoted => formulas::unescape(&cell.text),
             Some(cell) => &cell.text,
             None => "",
         };

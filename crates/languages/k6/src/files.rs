@@ -64,7 +64,7 @@ impl Files {
     /// If there is no such file, or it cannot be read.
     pub fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         match &self.sent {
-            None => std::fs::read(path),
+            None => hyperscale_system::files::read_input(path),
             Some(sent) => sent.get(&absolute(path)).cloned().ok_or_else(not_sent),
         }
     }

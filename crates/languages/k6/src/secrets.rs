@@ -99,7 +99,8 @@ impl<'a> SecretSource<'a> {
                 // The remaining commas belong to the path.
                 let path = content.join(",");
                 let path = path.strip_prefix("filename=").unwrap_or(&path);
-                hyperscale_charset::read(path)
+                hyperscale_system::files::open_input(path)
+                    .and_then(hyperscale_charset::read_from)
                     .map_err(|cause| SecretSourceError::Read { path: path.to_owned(), cause })?
             }
             _ => return Err(invalid()),

@@ -420,7 +420,8 @@ fn no_effect(variable: &str, reason: &str) -> Notice {
 }
 
 fn read_json_object(path: &Path) -> Result<Values, InvalidSetting> {
-    let text = hyperscale_charset::read(path)
+    let text = hyperscale_system::files::open_input(path)
+        .and_then(hyperscale_charset::read_from)
         .map_err(|cause| InvalidSetting::UnreadableFile { path: path.to_owned(), cause })?;
     serde_json::from_str(&text)
         .map_err(|cause| InvalidSetting::MalformedFile { path: path.to_owned(), cause })

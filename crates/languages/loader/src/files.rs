@@ -4,6 +4,7 @@ use std::io::{self, Read as _};
 use std::path::Path;
 
 use hyperscale_k6::Files;
+use hyperscale_system::files::open_input;
 use hyperscale_yaml::FileTooLarge;
 
 /// Why a file cannot be used. The message follows the name of the file.
@@ -27,7 +28,7 @@ pub(crate) fn read_local(
     path: &str,
     bytes_max: usize,
 ) -> Result<Vec<u8>, ReadError> {
-    let file = std::fs::File::open(directory.join(path)).map_err(ReadError::Open)?;
+    let file = open_input(directory.join(path)).map_err(ReadError::Open)?;
     let size = file.metadata().map_or(0, |metadata| metadata.len());
     let mut bytes = match usize::try_from(size) {
         Ok(size) if size <= bytes_max => Vec::with_capacity(size),

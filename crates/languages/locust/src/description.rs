@@ -1,6 +1,7 @@
 //! What the client and the first process tell each other about the test.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use hyperscale_plan::ShortRamp;
 use serde::{Deserialize, Serialize};
@@ -105,6 +106,9 @@ pub struct Description {
     pub(crate) private: String,
     /// The variables and custom options that the file reads. Some may need masking.
     pub(crate) values: BTreeMap<String, String>,
+    /// The files that the test has read while it was loaded.
+    #[serde(default)]
+    pub(crate) inputs: Vec<PathBuf>,
     /// The sizes of the files that workers on other machines get, by path.
     pub(crate) files: BTreeMap<String, usize>,
     /// Warnings to show before the test starts.

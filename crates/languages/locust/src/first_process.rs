@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -12,6 +13,7 @@ use std::time::Duration;
 
 use hyperscale_model::BlobHash;
 use hyperscale_system::TerminalModes;
+use hyperscale_system::files::{OutputFile, note_input};
 use hyperscale_system::local_socket::LocalStream;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -49,6 +51,10 @@ pub struct Options {
     pub processes: Option<i32>,
     /// What starts the test.
     pub mode: Mode,
+    /// The files that the test reads, as far as they are known after its import.
+    inputs: Vec<PathBuf>,
+    /// The files that Locust itself writes, each after its flag.
+    outputs: Vec<(String, PathBuf)>,
 }
 
 /// The ways to run Locust.
@@ -112,6 +118,8 @@ pub struct FirstProcess {
     logger: Option<JoinHandle<()>>,
     /// Python cannot restore these if it is killed while it reads keys or a password.
     terminal_modes: Option<TerminalModes>,
+    /// Keeps other outputs away from the files that Locust writes.
+    claims: Vec<OutputFile>,
 }
 
 impl From<io::Error> for LoadError {
@@ -156,10 +164,17 @@ impl FirstProcess {
             control: Mutex::new(BufReader::new(control)),
             logger,
             terminal_modes,
+            claims: Vec::new(),
         };
 
         let options: Options = first.read()?;
         first.mode = options.mode;
+
+        options.inputs.iter().for_each(note_input);
+        for (flag, path) in &options.outputs {
+            let claim = OutputFile::claim(path, &format!("Locust's {flag}"));
+            first.claims.push(claim.map_err(|error| LoadError::Refused(error.to_string()))?);
+        }
         Ok((Arc::new(first), options))
     }
 

@@ -46,6 +46,7 @@ impl Locustfile {
     /// If the file fails or cannot run with its settings, or the process ends instead.
     pub fn next_run(first: Arc<FirstProcess>) -> Result<(Self, Description), LoadError> {
         let mut test: Description = first.read()?;
+        test.inputs.iter().for_each(hyperscale_system::files::note_input);
         if test.launch.place == Place::Cluster {
             test.archive = Some(std::fs::read(first.process.file(ARCHIVE_FILE))?);
         }

@@ -238,7 +238,7 @@ fn compile_file(file: &Value, sets: &[(String, String)]) -> Result<Compiled, Pla
         name: "the flags",
         sets,
         environment: &|name| std::env::var(name).ok(),
-        read_file: &|path, _| std::fs::read(path).map_err(Into::into),
+        read_file: &|path, _| hyperscale_system::files::read_input(path).map_err(Into::into),
         read_script: &no_scripts,
     };
     let mut compiled = hyperscale_yaml::compile(file.to_string().as_bytes(), &options)

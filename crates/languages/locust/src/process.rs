@@ -27,7 +27,7 @@ const PACKAGE: &str = "hyperscale_host";
 const MODULES: &[(&str, &str)] = modules!(
     "__init__" "blocking" "boot" "client" "config_files" "coordinator" "dependencies" "description"
     "direct"
-    "director" "environments" "errors" "failures" "fast_path" "first" "fork_hazards" "fork_server"
+    "director" "environments" "errors" "failures" "fast_path" "files" "first" "fork_hazards" "fork_server"
     "frames" "guard" "indexes" "install" "job" "keyboard" "link" "local_post" "options"
     "own_verdict" "package" "patches"
     "planned_shape" "post" "python_clients" "recording" "responses" "runners" "schedule"

@@ -8,6 +8,7 @@ mod connections;
 mod environments;
 mod headlines;
 mod indexes;
+mod kept_files;
 mod live_control;
 mod own_verdicts;
 mod processes;

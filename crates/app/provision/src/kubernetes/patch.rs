@@ -49,7 +49,8 @@ impl Patch {
     /// Reads the file, in any encoding that test files may have.
     pub fn read(path: &Path) -> Result<Self, Error> {
         let name = path.display().to_string();
-        let text = hyperscale_charset::read(path);
+        let text =
+            hyperscale_system::files::open_input(path).and_then(hyperscale_charset::read_from);
         let text = text.map_err(|error| Error::Invalid(format!("cannot read {name}: {error}")))?;
         let patch = Self { name, text, only_for: None };
 

@@ -128,7 +128,8 @@ pub fn parse_hosts(list: &str, default_datacenter: &str) -> Result<Vec<Datacente
 }
 
 fn read_file(path: &str, default_datacenter: &str) -> Result<Vec<Datacenter>, HostsError> {
-    let text = hyperscale_charset::read(path)
+    let text = hyperscale_system::files::open_input(path)
+        .and_then(hyperscale_charset::read_from)
         .map_err(|source| HostsError::File { path: path.to_owned(), source })?;
 
     let mut groups = Vec::new();

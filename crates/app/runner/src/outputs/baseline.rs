@@ -6,11 +6,13 @@ use hyperscale_plan::Plan;
 use hyperscale_results::compare::{
     ComparedRun, Comparison, Flaw, MismatchKind, Tolerance, accept, compare_with_runs,
 };
-use hyperscale_results::{ClientVerdict, JobResult, plain};
+use hyperscale_results::{ClientVerdict, Conclusion, JobResult, Summary, plain};
+use hyperscale_system::files::{is_same_destination, recheck_claims};
 
 use crate::exit::Failure;
 use crate::frontend::{print, say};
 use crate::gate::api_failure;
+use crate::outputs::files::Out;
 use crate::outputs::history::{self, HistoryLocation};
 use crate::outputs::recent_runs::RunSource;
 use crate::result_file;
@@ -27,6 +29,8 @@ const NO_HISTORY: &str = "the history of this machine cannot be written";
 pub struct BaselineOptions<'a> {
     /// The files and folders of `--baseline`.
     pub paths: &'a [PathBuf],
+    /// The outputs of the run, of which only the JSON summary may go to a file of the baseline.
+    pub outs: &'a [Out],
     /// The value of `--baseline-runs`.
     pub recent_runs: Option<u8>,
     /// The value of `--tolerance`.
@@ -41,6 +45,8 @@ pub struct BaselineOptions<'a> {
 pub struct Baseline {
     /// Without files, the baseline is in the history that has the run.
     files: Vec<BaselineFile>,
+    /// The files and folders that the user has named.
+    paths: Vec<PathBuf>,
     /// The number of runs that `--baseline-runs` takes from the history.
     recent_runs: Option<u8>,
     tolerance: Option<Tolerance>,
@@ -51,7 +57,7 @@ pub struct Baseline {
 
 /// The run in the file of `--baseline FILE`.
 struct BaselineFile {
-    name: String,
+    path: PathBuf,
     run: StoredRun,
 }
 
@@ -97,13 +103,50 @@ impl Baseline {
                 files.push(BaselineFile::read(&file)?);
             }
         }
+        if !files.is_empty() {
+            let summaries = options.outs.iter().filter(|out| out.is_summary());
+            recheck_claims(&Vec::from_iter(summaries.map(Out::path)))?;
+        }
         if let Some(plan) = plan {
             files.iter().try_for_each(|file| file.check_same_test(plan))?;
             warn_of_flaws(&files);
         }
 
         let BaselineOptions { recent_runs, tolerance, accepted, is_stdout_taken, .. } = options;
-        Ok(Self { files, recent_runs, tolerance, accepted: accepted.to_vec(), is_stdout_taken })
+        let paths = options.paths.to_vec();
+        Ok(Self {
+            files,
+            paths,
+            recent_runs,
+            tolerance,
+            accepted: accepted.to_vec(),
+            is_stdout_taken,
+        })
+    }
+
+    /// Whether a result at `path` would be a part of this baseline in the next run.
+    pub(crate) fn includes(&self, path: &Path) -> bool {
+        self.has_folder_of(path)
+            || self.files.iter().any(|file| is_same_destination(&file.path, path))
+    }
+
+    /// Whether `path` is a JSON file in one of this baseline's folders.
+    pub(crate) fn has_folder_of(&self, path: &Path) -> bool {
+        let is_json = path.extension().is_some_and(|extension| extension == "json");
+        let name = path.file_name().unwrap_or_default();
+        let mut folders = self.paths.iter().filter(|folder| folder.is_dir());
+        is_json && folders.any(|folder| is_same_destination(&folder.join(name), path))
+    }
+
+    /// Whether a sound run is inconclusive only because no file of this baseline is sound.
+    pub(crate) fn is_only_obstacle_for(&self, run: &Summary) -> bool {
+        let is_flawed =
+            |file: &BaselineFile| Flaw::of(file.run.as_compared_run().summary()).is_some();
+        run.is_inconclusive_by_baseline()
+            && run.conclusion() == Conclusion::Inconclusive
+            && run.unjudged_failures.is_none()
+            && Flaw::of(run).is_none()
+            && self.files.iter().all(is_flawed)
     }
 
     /// Whether an inconclusive comparison ends with exit code 115.
@@ -216,7 +259,7 @@ impl Baseline {
             && comparison.is_worse
         {
             let baseline_name = match (self.files.as_slice(), comparison.baseline_runs.len()) {
-                ([file], _) => file.name.clone(),
+                ([file], _) => file.path.display().to_string(),
                 (_, 0) => comparison.before.to_string(),
                 (_, runs) => format!("a baseline of {runs} runs"),
             };
@@ -233,12 +276,12 @@ impl Baseline {
 
 impl BaselineFile {
     fn read(path: &Path) -> Result<Self, Failure> {
-        Ok(Self { name: path.display().to_string(), run: result_file::read(path)? })
+        Ok(Self { path: path.to_owned(), run: result_file::read(path)? })
     }
 
     /// Refuses a baseline of another test.
     fn check_same_test(&self, plan: &Plan) -> Result<(), Failure> {
-        let file = &self.name;
+        let file = self.path.display();
         let before = self.run.as_compared_run().summary();
 
         // The test of a URL, which has no source, is named after its host. That may differ in each
@@ -264,7 +307,7 @@ fn warn_of_flaws(files: &[BaselineFile]) {
     let mut flaws = Vec::new();
     for file in files {
         let Some(flaw) = Flaw::of(file.run.as_compared_run().summary()) else { return };
-        flaws.push(flaw.in_words(&format!("the run in {}", file.name)));
+        flaws.push(flaw.in_words(&format!("the run in {}", file.path.display())));
     }
 
     for flaw in flaws {

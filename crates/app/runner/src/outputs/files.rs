@@ -11,25 +11,41 @@ use hyperscale_plan::SavedFile;
 use hyperscale_report::{Suite, csv, errors_csv, junit, markdown, stages_csv, steps_csv};
 use hyperscale_results::JobResult;
 use hyperscale_system::files::{
-    check_device, check_directory_writable, check_names, check_not_in_use, create_output,
-    follow_links, is_device, is_reader_gone, rename,
+    OutputFile, Readers, check_device, check_directory_writable, check_names, check_not_in_use,
+    is_device, is_reader_gone,
 };
 
-pub use self::parsing::{check_requests, parse, parse_for_test, with_kind, without_baseline};
+pub use self::parsing::{check_requests, parse, parse_for_test, with_kind};
 use crate::exit::{Exit, Failure};
 use crate::frontend::report;
-use crate::outputs::dashboard::Page;
+use crate::outputs::dashboard::{self, Page};
 
 /// One destination of `--out`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Out {
     kind: Kind,
     path: PathBuf,
+    /// Keeps other outputs away from its file.
+    claim: Option<OutputFile>,
 }
 
 impl Out {
+    const fn new(kind: Kind, path: PathBuf) -> Self {
+        Self { kind, path, claim: None }
+    }
+
+    /// A file that the k6 script's own code writes, because of `flag`.
+    pub(super) fn of_script(flag: &'static str, path: &str) -> Self {
+        Self::new(Kind::OfScript(flag), path.into())
+    }
+
+    /// The same output, to another file.
+    pub(super) fn moved_to(&self, file: OutputFile) -> Self {
+        Self { kind: self.kind.clone(), path: file.path().to_owned(), claim: Some(file) }
+    }
+
     pub(super) const fn of_saved_file(file: SavedFile, path: PathBuf) -> Self {
-        Self { kind: Kind::Rows(RowOutput::Values(file)), path }
+        Self::new(Kind::Rows(RowOutput::Values(file)), path)
     }
 
     /// Its file, or the address of its backend.
@@ -37,8 +53,9 @@ impl Out {
         &self.path
     }
 
-    pub(super) fn has_kind_of(&self, other: &Self) -> bool {
-        self.kind == other.kind
+    /// Whether it is the JSON summary, which can be the baseline of a later run.
+    pub(super) fn is_summary(&self) -> bool {
+        self.kind == Kind::Json
     }
 
     /// The rows that it receives, if any.
@@ -74,16 +91,16 @@ impl Out {
         matches!(self.kind, Kind::Stream(_) | Kind::Samples(_) | Kind::Page(_))
     }
 
-    /// The file that it replaces, if any.
-    pub fn file(&self) -> Option<&Path> {
-        let replaces = match &self.kind {
-            Kind::Samples(output) => return output.file(),
-            Kind::Stream(kind) => {
-                ["jsonl", "live-csv"].contains(kind) && !self.path.to_string_lossy().contains("://")
-            }
+    /// The file that it writes, if any.
+    pub(super) fn file(&self) -> Option<&Path> {
+        let has_file = match &self.kind {
+            Kind::Samples(output) => output.file().is_some(),
+            Kind::Stream(kind) => Output::parse(kind, &self.path.to_string_lossy())
+                .is_some_and(|output| output.is_ok_and(|output| output.is_file())),
             Kind::Page(_) => false,
             Kind::Rows(rows) => *rows != RowOutput::Folder,
-            Kind::Json
+            Kind::OfScript(_)
+            | Kind::Json
             | Kind::Csv
             | Kind::Steps
             | Kind::Stages
@@ -92,7 +109,29 @@ impl Out {
             | Kind::Junit
             | Kind::Markdown => true,
         };
-        replaces.then_some(&self.path)
+        (has_file && !self.is_stdout() && !is_device(&self.path)).then_some(&self.path)
+    }
+
+    /// What messages call it.
+    fn name(&self) -> String {
+        let kind = match &self.kind {
+            Kind::OfScript(flag) => return (*flag).to_owned(),
+            Kind::Rows(RowOutput::Values(file)) => return format!("`save` to {:?}", file.name),
+            Kind::Rows(RowOutput::Failures) => "failures",
+            Kind::Rows(RowOutput::Folder) => "saved",
+            Kind::Samples(output) => output.kind(),
+            Kind::Stream(kind) => kind,
+            Kind::Page(_) => dashboard::KIND,
+            Kind::Json => "json",
+            Kind::Csv => "csv",
+            Kind::Steps => "steps",
+            Kind::Stages => "stages",
+            Kind::Errors => "errors",
+            Kind::Html => "html",
+            Kind::Junit => "junit",
+            Kind::Markdown => "markdown",
+        };
+        format!("the output `{kind}`")
     }
 
     /// The name of its content and its path, if a summary lists it among the reports.
@@ -100,7 +139,11 @@ impl Out {
         let content = match &self.kind {
             _ if self.is_stdout() => return None,
             Kind::Samples(output) if output.file().is_some() => output.kind(),
-            Kind::Stream(_) | Kind::Samples(_) | Kind::Page(_) | Kind::Rows(_) => return None,
+            Kind::Stream(_)
+            | Kind::Samples(_)
+            | Kind::Page(_)
+            | Kind::Rows(_)
+            | Kind::OfScript(_) => return None,
             Kind::Html => "report",
             Kind::Json => "summary",
             Kind::Csv => "series",
@@ -126,7 +169,9 @@ impl Out {
         let written = if self.is_stdout() {
             std::io::stdout().write_all(text.as_bytes())
         } else {
-            write_atomically(&self.path, text.as_bytes())
+            // Rows have values from the target's responses, such as the tokens of test accounts.
+            let readers = if self.has_rows() { Readers::OnlyOwner } else { Readers::Usual };
+            OutputFile::claimed(&self.path)?.replace(text.as_bytes(), readers)
         };
         match written {
             Err(error) if self.is_stdout() && is_reader_gone(&error) => Ok(()),
@@ -176,6 +221,8 @@ enum Kind {
     /// The live page of `k6-web-dashboard`. The path is empty.
     Page(Page),
     Rows(RowOutput),
+    /// The file of this flag of k6, which is written with the script's log or summary.
+    OfScript(&'static str),
 }
 
 /// An output for the rows that workers send with their metrics.
@@ -189,19 +236,29 @@ pub(crate) enum RowOutput {
     Folder,
 }
 
-/// Removes existing output files, so that an earlier result cannot be mistaken for this run's.
-/// A symbolic link is kept, and its target is removed.
-pub fn clear(outs: &[Out]) -> Result<(), Failure> {
-    let files = outs.iter().filter(|out| out.is_written_atomically() && out.path.is_file());
-    // Saved values may be the only record of what an earlier run has created on the target.
-    let files = files.filter(|out| !out.is_saved_file());
+/// Claims the files of outputs, and refuses one that is an input or another output. Call it once the
+/// test is compiled. `test` is what the command line names, or empty.
+pub fn claim(outs: Vec<Out>, test: &str) -> Result<Vec<Out>, Failure> {
+    // A URL may contain a password.
+    let of_test = if Path::new(test).is_file() { format!(" of {test}") } else { String::new() };
 
-    for Out { path, .. } in files {
-        follow_links(path).and_then(std::fs::remove_file).map_err(|error| {
-            Failure::caused(Exit::Io, &format!("cannot replace {}", path.display()), &error)
-        })?;
+    let mut claimed: Vec<Out> = Vec::new();
+    for mut out in outs {
+        if let Some(path) = out.file() {
+            let claim = Some(OutputFile::claim(path, &format!("{}{of_test}", out.name()))?);
+            // An output has one name, and so one claim, however often it is given.
+            match claimed.iter().find(|earlier| earlier.claim == claim) {
+                Some(earlier) if earlier.kind == out.kind => continue,
+                Some(_) => {
+                    let message = format!("only one --out can go to `{}`", path.display());
+                    return Err(Failure::invalid(message));
+                }
+                None => out.claim = claim,
+            }
+        }
+        claimed.push(out);
     }
-    Ok(())
+    Ok(claimed)
 }
 
 /// Checks a path before the test, so that it does not fail after an hour of load. Each message
@@ -230,8 +287,8 @@ pub(super) fn check_writable(path: &Path, subject: &str) -> Result<(), Failure> 
         return Err(Failure::new(Exit::Io, message));
     }
 
-    // Even an existing file needs a writable directory, because `write_atomically` creates a
-    // temporary file there.
+    // Even an existing file needs a writable directory, because its new version is written
+    // beside it.
     let destination = directory.unwrap_or(Path::new("."));
     if let Err(error) = check_directory_writable(destination) {
         let what = format!("{subject}: cannot write to {}", destination.display());
@@ -245,7 +302,11 @@ pub(super) fn check_writable(path: &Path, subject: &str) -> Result<(), Failure> 
 pub fn write(outs: &[Out], result: &JobResult) -> Result<(), Failure> {
     write_each(outs, |out| {
         let text = match out.kind {
-            Kind::Stream(_) | Kind::Samples(_) | Kind::Page(_) | Kind::Rows(_) => return Ok(()),
+            Kind::Stream(_)
+            | Kind::Samples(_)
+            | Kind::Page(_)
+            | Kind::Rows(_)
+            | Kind::OfScript(_) => return Ok(()),
             Kind::Json => {
                 let mut text = serde_json::to_string_pretty(&result.summary)
                     .map_err(|error| Failure::internal("cannot write the summary", &error))?;
@@ -292,70 +353,14 @@ pub(crate) fn write_suite(outs: &[Out], suite: &Suite) -> Result<(), Failure> {
         | Kind::Stream(_)
         | Kind::Samples(_)
         | Kind::Page(_)
-        | Kind::Rows(_) => Ok(()),
+        | Kind::Rows(_)
+        | Kind::OfScript(_) => Ok(()),
     })
-}
-
-/// Replaces a file atomically, through a temporary file and a rename. A device, a pipe, or a
-/// descriptor such as `/dev/stdout` is written in place.
-fn write_atomically(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    if is_device(path) {
-        return create_output(path)?.write_all(bytes);
-    }
-
-    // Keep a symbolic link, and replace its target.
-    let destination = follow_links(path)?;
-    let Some(name) = destination.file_name() else {
-        return Err(std::io::Error::new(std::io::ErrorKind::InvalidInput, "it names no file"));
-    };
-    let mut temporary = std::ffi::OsString::from(".");
-    temporary.push(name);
-    temporary.push(format!(".{}.part", std::process::id()));
-    let temporary = destination.with_file_name(temporary);
-
-    let written = std::fs::File::create(&temporary)
-        .and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all()))
-        .and_then(|()| rename(&temporary, &destination));
-    if written.is_err() {
-        // Best-effort cleanup: the first error is the one to report.
-        drop(std::fs::remove_file(&temporary));
-    }
-    written
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_file_is_replaced_as_a_whole_and_nothing_is_left_beside_it() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("report.html");
-        std::fs::write(&path, "old").unwrap();
-
-        write_atomically(&path, b"new").unwrap();
-
-        assert_eq!(std::fs::read_to_string(&path).unwrap(), "new");
-        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1);
-    }
-
-    #[cfg(unix)]
-    #[test]
-    fn a_link_is_kept_while_its_target_is_cleared_and_written() {
-        let directory = tempfile::tempdir().unwrap();
-        let link = directory.path().join("link.json");
-        let target = directory.path().join("target.json");
-        std::fs::write(&target, "old").unwrap();
-        std::os::unix::fs::symlink("target.json", &link).unwrap();
-        let outs = parse(&[format!("json={}", link.display())]).unwrap();
-
-        clear(&outs).unwrap();
-        assert!(!link.exists(), "the earlier result can still be read");
-        outs[0].write("new").unwrap();
-
-        assert!(link.is_symlink());
-        assert_eq!(std::fs::read_to_string(target).unwrap(), "new");
-    }
 
     #[cfg(unix)]
     #[test]
@@ -435,16 +440,6 @@ mod tests {
 
             assert!(failure.message().contains(reason), "{failure}");
         }
-    }
-
-    #[test]
-    fn a_missing_directory_is_an_error() {
-        let directory = tempfile::tempdir().unwrap();
-
-        let error =
-            write_atomically(&directory.path().join("no").join("report.html"), b"").unwrap_err();
-
-        assert_eq!(error.kind(), std::io::ErrorKind::NotFound);
     }
 
     #[test]

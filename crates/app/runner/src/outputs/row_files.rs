@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use hyperscale_metrics::{RowBatch, RowBudget};
-use hyperscale_model::JobId;
+use hyperscale_metrics::RowBudget;
+use hyperscale_model::{JobId, Verdict};
 use hyperscale_plan::SavedFile;
 use hyperscale_results::{JobResult, count, pluralize};
 
@@ -36,8 +36,10 @@ pub fn write(
         }
     }
 
-    if result.summary.partial && outs.iter().any(|out| out.rows().is_some()) {
-        say("warning: the result is partial, so the files may lack the last rows of a lost worker");
+    if result.summary.partial && outs.iter().any(|out| out.rows() == Some(&RowOutput::Failures)) {
+        say(
+            "warning: the result is partial, so the log may lack the last failures of a lost worker",
+        );
     }
 
     // Suggest a command for the rows that are not in a file. After an error, that may be any of
@@ -89,7 +91,7 @@ fn flags_for_result(result: &JobResult) -> Vec<&'static str> {
     if result.plan.run.logs_failures {
         flags.push(FAILURES_FLAG);
     }
-    if !result.plan.saved_files().is_empty() {
+    if result.saved_rows.iter().any(|batch| batch.has_values() && !batch.is_withheld) {
         flags.push(VALUES_FLAG);
     }
     flags
@@ -149,24 +151,27 @@ fn write_new_file(folder: &Path, file: &SavedFile, result: &JobResult) -> Result
 
 /// Writes one file of `save` steps, and warns of rows that are missing or may cause trouble later.
 fn write_values(out: &Out, file: &SavedFile, result: &JobResult) -> Result<(), Failure> {
-    let content = write_content(out, row_formats::saved_values(file, &result.saved_rows))?;
     let path = out.path().display();
-    say(&format!("saved {} to {path}", pluralize(content.rows, "row")));
-
-    if content.left_out > 0 {
-        say(&format!(
-            "warning: {path} lacks {}: a test saves up to {} MiB, and up to {} KiB in a row",
-            pluralize(content.left_out, "row"),
-            RowBudget::VALUE_BYTES_MAX >> 20,
-            RowBatch::BYTES_MAX >> 10,
-        ));
+    if result.saved_rows.iter().any(|batch| batch.is_withheld) {
+        let message = format!(
+            "cannot write {path}: only the client that submitted the job, or an admin, may read \
+             its saved values"
+        );
+        return Err(Failure::new(Exit::Refused, message));
     }
+
+    let content = write_content(out, row_formats::saved_values(file, &result.saved_rows))?;
+    say(&format!("saved {} to {path}", pluralize(content.rows, "row")));
 
     // Each count is a number of rows that are in the file. `data` is the section with which a later
     // test would read the file.
     let caveats = [
         (content.masked, "in which a secret is masked; declare it in the later test instead"),
-        (content.formulas, "with text that a spreadsheet would run as a formula"),
+        (
+            content.formulas,
+            "with a `'` before text that a spreadsheet would run as a formula; `data` removes it \
+             again, but for other programs, save to a `.jsonl` file",
+        ),
         (
             content.unreadable,
             "that `data` cannot read from CSV (blank, equal to the header, or with a NUL \
@@ -177,6 +182,12 @@ fn write_values(out: &Out, file: &SavedFile, result: &JobResult) -> Result<(), F
         if rows > 0 {
             say(&format!("warning: {path} has {} {caveat}", pluralize(rows, "row")));
         }
+    }
+
+    // The gate fails a job that loses rows, but it may drop them later to make a result smaller.
+    if content.left_out > 0 && result.summary.verdict != Verdict::Failed {
+        let message = format!("{path} lacks {}", pluralize(content.left_out, "row"));
+        return Err(Failure::new(Exit::Io, message));
     }
     Ok(())
 }

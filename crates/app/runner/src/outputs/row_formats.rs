@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use hyperscale_data_files::needs_formula_escape;
 use hyperscale_metrics::{RowBatch, RowDestination};
 use hyperscale_model::calendar;
 use hyperscale_plan::expr::quote;
@@ -19,7 +20,7 @@ pub(crate) struct FileContent {
     pub(crate) masked: u64,
     /// CSV rows that `data` would skip or refuse.
     pub(crate) unreadable: u64,
-    /// CSV rows with a value that a spreadsheet would evaluate. Escaping would change the value.
+    /// CSV rows with a value that a spreadsheet would evaluate, and that is therefore escaped.
     pub(crate) formulas: u64,
 }
 
@@ -68,7 +69,7 @@ impl FileContent {
         let is_header = cells.iter().zip(columns).all(|(cell, column)| cell.trim() == column);
         let is_skipped = cells.len() > 1 && (is_blank || is_header);
         self.unreadable += u64::from(is_skipped || cells.iter().any(|cell| cell.contains('\0')));
-        self.formulas += u64::from(cells.iter().map(String::as_str).any(is_formula));
+        self.formulas += u64::from(cells.iter().any(|cell| needs_formula_escape(cell)));
         Ok(())
     }
 
@@ -107,19 +108,15 @@ fn csv_line(cells: &[String]) -> String {
     for cell in cells {
         let is_plain = !cell.is_empty()
             && cell.chars().all(|letter| letter.is_alphanumeric() || "-_.:/@+=".contains(letter));
-        fields.push(if is_plain {
+        fields.push(if needs_formula_escape(cell) {
+            format!("\"'{}\"", cell.replace('"', "\"\""))
+        } else if is_plain {
             cell.clone()
         } else {
             format!("\"{}\"", cell.replace('"', "\"\""))
         });
     }
     fields.join(",") + "\n"
-}
-
-/// Negative numbers, phone numbers, and random tokens also start with a sign, but call nothing.
-fn is_formula(cell: &str) -> bool {
-    let cell = cell.trim_start();
-    cell.starts_with('=') || (cell.starts_with(['+', '-', '@']) && cell.contains(['(', '|']))
 }
 
 /// A failed request as its worker describes it.
@@ -215,13 +212,47 @@ mod tests {
     }
 
     #[test]
-    fn csv_rows_that_a_reader_would_misread_are_unchanged_and_counted() {
+    fn csv_rows_that_a_reader_would_misread_are_counted() {
         let rows = [r#"["",""]"#, r#"["a","b"]"#, r#"["=1+1","x;y"]"#, r#"["-5"," \""]"#];
 
         let content = content_of("a.csv", &rows);
 
-        assert_eq!(content.text, "a,b\n\"\",\"\"\na,b\n=1+1,\"x;y\"\n-5,\" \"\"\"\n");
+        assert_eq!(content.text, "a,b\n\"\",\"\"\na,b\n\"'=1+1\",\"x;y\"\n-5,\" \"\"\"\n");
         assert_eq!((content.rows, content.unreadable, content.formulas), (4, 2, 1));
+    }
+
+    fn read_as_data(text: &str) -> Vec<String> {
+        let mut values = Vec::new();
+        let mut sink = |row: &[&str]| {
+            values.push(row[1].to_owned());
+            Ok(())
+        };
+        hyperscale_data_files::read(text.as_bytes(), &Default::default(), &mut sink).unwrap();
+        values
+    }
+
+    #[test]
+    fn no_cell_is_a_formula_and_data_reads_the_original_values() {
+        let formulas =
+            ["=1+1", "+A1", "-2+3", "@SUM(A1)", " =1", "\t=1", "\r\n=1", "-inf", "=\"a\""];
+        let lookalikes = ["'=1", "''=1", "' -x", "'", "'a", "-5", "'-5", "+4917012345", "a=b"];
+        let values = [formulas, lookalikes].concat();
+        let rows = Vec::from_iter(values.iter().map(|value| json!(["id", value]).to_string()));
+
+        let content = content_of("a.csv", &Vec::from_iter(rows.iter().map(String::as_str)));
+
+        let seen_by_spreadsheet =
+            hyperscale_data_files::split_leniently(&content.text, ',').unwrap();
+        for row in &seen_by_spreadsheet[1..=formulas.len()] {
+            assert!(row[1].starts_with('\''), "{row:?}");
+        }
+        assert_eq!(read_as_data(&content.text), values);
+    }
+
+    #[test]
+    fn the_files_of_other_programs_keep_their_apostrophes() {
+        assert_eq!(read_as_data("a,b\n1,'='\n"), ["'='"]);
+        assert_eq!(read_as_data("\"a\",\"b\"\n\"1\",\"'='\"\n"), ["'='"]);
     }
 
     #[test]

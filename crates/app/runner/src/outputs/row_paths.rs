@@ -1,23 +1,25 @@
 //! Chooses and checks the paths for saved values and failed requests, before any load starts.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use hyperscale_k6::Script;
 use hyperscale_plan::{Capabilities, SavedFile, SavedFormat};
-use hyperscale_system::files::{check_name, follow_links, is_device};
-use hyperscale_system::paths::{canonicalize, comparison_key};
+use hyperscale_system::files::check_name;
 use hyperscale_yaml::Compiled;
 
 use crate::exit::{Exit, Failure};
-use crate::frontend::say;
 use crate::outputs::files::{self, Out, RowOutput};
-use crate::uploads::uploads_of;
 
-/// Returns all outputs of a test: those of the command line, of its `outputs`, and of its `save`
-/// steps. If one of them logs failed requests, the plan is changed to record those.
+/// The settings with which a k6 script names a file to write, and their flags.
+const SCRIPT_FILES: [(&str, &str); 2] =
+    [("summaryExport", "--summary-export"), ("consoleOutput", "--console-output")];
+
+/// Claims all outputs of a test: those of the command line, of its `outputs`, of its `save` steps,
+/// and of its `script`. If one of them logs failed requests, the plan is changed to record those.
 pub fn outputs_for(
     flags: &[String],
     test: &mut Compiled,
+    script: Option<&Script>,
     source: &str,
 ) -> Result<Vec<Out>, Failure> {
     let mut outs = files::parse_for_test(flags, &test.outputs, &test.output_variables, source)?;
@@ -31,8 +33,11 @@ pub fn outputs_for(
             None => writable_output(saved_path(folder_of(source), file)?, file)?,
         });
     }
-    refuse_overwrites(&outs, test, source)?;
-    warn_of_shared_files(&outs);
+    for (setting, flag) in SCRIPT_FILES {
+        let path = script.and_then(|script| script.settings.text(setting));
+        outs.extend(path.map(|path| Out::of_script(flag, path)));
+    }
+    let outs = files::claim(outs, source)?;
 
     if outs.iter().any(|out| out.rows() == Some(&RowOutput::Failures)) {
         test.plan.run.logs_failures = true;
@@ -85,77 +90,8 @@ fn writable_output(path: PathBuf, file: &SavedFile) -> Result<Out, Failure> {
     Ok(Out::of_saved_file(file.clone(), path))
 }
 
-/// Returns whether the test from the file `source` reads the file at `path`.
-pub(crate) fn is_input(path: &Path, test: &Compiled, source: &str) -> Result<bool, Failure> {
-    let path = resolved(path);
-    let mut inputs = uploads_of(test)?.into_iter().map(|input| folder_of(source).join(input.path));
-    Ok(inputs.any(|input| resolved(&input) == path))
-}
-
-fn refuse_overwrites(outs: &[Out], test: &Compiled, source: &str) -> Result<(), Failure> {
-    let written: Vec<PathBuf> = outs.iter().filter_map(Out::file).map(resolved).collect();
-
-    for path in outs.iter().filter(|out| out.rows().is_some()).map(Out::path) {
-        let full_path = resolved(path);
-        let problem = if path.exists() && is_input(path, test, source)? {
-            "the test reads this file, and would overwrite it"
-        } else if written.iter().filter(|other| **other == full_path).count() > 1 {
-            "two outputs would write this file"
-        } else {
-            continue;
-        };
-        let message = format!("{}: {problem}; write to another file", path.display());
-        return Err(Failure::invalid(message));
-    }
-    Ok(())
-}
-
-/// Warns of outputs that overwrite each other. A refusal would break commands that pass.
-pub fn warn_of_shared_files(outs: &[Out]) {
-    for path in shared_files(outs) {
-        say(&format!(
-            "warning: several outputs write to {}, and will overwrite each other; give each \
-             output its own file",
-            path.display()
-        ));
-    }
-}
-
-/// Returns each file that outputs of different kinds write.
-fn shared_files(outs: &[Out]) -> Vec<&Path> {
-    let mut writers: BTreeMap<PathBuf, Vec<&Out>> = BTreeMap::new();
-    for out in outs {
-        if let Some(file) = out.file()
-            && !out.is_stdout()
-            && !is_device(file)
-        {
-            writers.entry(resolved(file)).or_default().push(out);
-        }
-    }
-
-    writers.retain(|_, group| group.iter().any(|out| !out.has_kind_of(group[0])));
-    writers.into_values().map(|group| group[0].path()).collect()
-}
-
 fn folder_of(source: &str) -> &Path {
     Path::new(source).parent().unwrap_or(Path::new(""))
-}
-
-/// Returns a path that is equal for all spellings of a file, even if the file does not exist yet.
-fn resolved(path: &Path) -> PathBuf {
-    // On Windows, resolving a pipe would connect to its reader.
-    if is_device(path) {
-        return comparison_key(path);
-    }
-
-    let path = Path::new(".").join(follow_links(path).as_deref().unwrap_or(path));
-    if let Ok(existing) = canonicalize(&path) {
-        return comparison_key(&existing);
-    }
-
-    let folder = path.parent().and_then(|folder| canonicalize(folder).ok());
-    let new_file = folder.zip(path.file_name()).map(|(folder, name)| folder.join(name));
-    comparison_key(&new_file.unwrap_or(path))
 }
 
 #[cfg(test)]
@@ -193,25 +129,27 @@ workflows:
         let temporary = tempfile::tempdir().unwrap();
         let folder = temporary.path();
         std::fs::write(folder.join("users.csv"), "id\n1\n").unwrap();
+        hyperscale_system::files::note_input(folder.join("users.csv"));
         #[cfg(unix)]
         std::os::unix::fs::symlink("..", folder.join("link")).unwrap();
         let source = folder.join("test.yaml").display().to_string();
         let flags = [format!("csv={}/./series.csv", folder.display())];
 
         for (name, reason) in [
-            ("users.csv", "the test reads this file"),
-            ("series.csv", "two outputs"),
+            ("users.csv", "which this command reads"),
+            ("series.csv", "the file of the output `csv`"),
             ("missing/ids.csv", "does not exist"),
             #[cfg(unix)]
             ("link/ids.csv", "symbolic link"),
             #[cfg(windows)]
-            ("SERIES.csv", "two outputs"),
+            ("SERIES.csv", "the file of the output `csv`"),
             #[cfg(windows)]
             ("'C:ids.csv'", "does not allow the file name"),
             #[cfg(windows)]
             ("'a/C:ids.csv'", "does not allow the file name"),
         ] {
-            let failure = outputs_for(&flags, &mut test_that_saves_to(name), &source).unwrap_err();
+            let failure =
+                outputs_for(&flags, &mut test_that_saves_to(name), None, &source).unwrap_err();
 
             assert!(failure.message().contains(reason), "{failure}");
         }
@@ -232,7 +170,8 @@ workflows:
         let folder = temporary.path().join("runs/first");
         let flags = [format!("saved={}", folder.display())];
 
-        let outs = outputs_for(&flags, &mut test_that_saves_to("ids.csv"), "test.yaml").unwrap();
+        let outs =
+            outputs_for(&flags, &mut test_that_saves_to("ids.csv"), None, "test.yaml").unwrap();
 
         assert!(folder.is_dir());
         assert_eq!(outs[0].path(), folder.join("ids.csv"));
@@ -244,26 +183,28 @@ workflows:
         let folder = temporary.path().join("new");
         let flags = [format!("saved={}", folder.display())];
 
-        outputs_for(&flags, &mut test_that_saves_to("a/b/ids.csv"), "test.yaml").unwrap();
+        outputs_for(&flags, &mut test_that_saves_to("a/b/ids.csv"), None, "test.yaml").unwrap();
 
         assert!(folder.join("a/b").is_dir());
     }
 
     #[test]
-    fn only_different_outputs_to_one_file_get_a_warning() {
+    fn only_different_outputs_to_one_file_are_refused() {
         let temporary = tempfile::tempdir().unwrap();
         let folder = temporary.path().display().to_string();
 
         for (flags, is_shared) in [
             (["json=DIR/a", "html=DIR/./a"], true),
             (["json=DIR/a", "html=DIR/A"], cfg!(windows)),
+            (["jsonl=DIR/a", "sqlite=DIR/a"], true),
+            (["k6-json=DIR/a", "k6-json=DIR/./a"], true),
             (["json=DIR/a", "html=DIR/b"], false),
             (["json=DIR/a", "json=DIR/./a"], false),
             (["json=/dev/null", "html=/dev/null"], false),
         ] {
             let outs = files::parse(&flags.map(|flag| flag.replace("DIR", &folder))).unwrap();
 
-            assert_eq!(shared_files(&outs).len(), usize::from(is_shared), "{flags:?}");
+            assert_eq!(files::claim(outs, "").is_err(), is_shared, "{flags:?}");
         }
     }
 }

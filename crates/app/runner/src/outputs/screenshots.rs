@@ -1,18 +1,18 @@
 //! Writes the screenshots that a script has saved.
 
-use std::io::Write as _;
 use std::path::{Component, Path, PathBuf};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyperscale_results::JobResult;
-use hyperscale_system::files::{create_output, to_valid_name};
+use hyperscale_system::files::{OutputFile, Readers, to_valid_name};
 
 use crate::frontend::say;
 
 /// As in k6, a file that cannot be written does not change the exit code.
 pub fn write(path: &Path, content: &[u8]) {
     let folder = path.parent().map_or(Ok(()), std::fs::create_dir_all);
-    if let Err(error) = folder.and_then(|()| create_output(path)?.write_all(content)) {
+    let replace = |()| OutputFile::claim(path, "a screenshot")?.replace(content, Readers::Usual);
+    if let Err(error) = folder.and_then(replace) {
         say(&format!("error: cannot write {path:?}: {error}"));
     }
 }

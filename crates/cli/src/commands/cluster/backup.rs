@@ -1,6 +1,6 @@
 //! `hyperscale cluster backup`: writes the history of a cluster to a file.
 
-use std::io::{self, BufWriter, Write as _};
+use std::io::{self, BufWriter};
 use std::path::{Path, PathBuf};
 
 use hyperscale_history::{Archive, BACKUP_FORMAT};
@@ -8,9 +8,8 @@ use hyperscale_model::RELEASE;
 use hyperscale_results::pluralize;
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_runner::gate::api_failure;
-use hyperscale_system::files::create_private;
+use hyperscale_system::files::{OutputFile, Readers, Replacement};
 use serde::{Deserialize, Serialize};
-use tempfile::NamedTempFile;
 
 use crate::console::print::print;
 use crate::flags::gate::GateArgs;
@@ -57,7 +56,7 @@ pub(super) async fn backup(BackupArgs { file, gate }: BackupArgs) -> Result<Exit
         next_page = archive.next.map(|last| format!("/cluster/backup?after={last}"));
     }
 
-    commit_file(temporary, &file).map_err(unwritable)?;
+    commit_file(temporary).map_err(unwritable)?;
     print(&format!("wrote {} to {}", pluralize(runs, "run"), file.display()))?;
     if damaged.is_empty() {
         return Ok(Exit::Passed);
@@ -69,11 +68,10 @@ pub(super) async fn backup(BackupArgs { file, gate }: BackupArgs) -> Result<Exit
     Err(Failure::new(Exit::Io, message))
 }
 
-/// Writes the header to a temporary file. That is beside `destination`, so that it can be renamed.
-fn begin_file(destination: &Path) -> io::Result<BufWriter<NamedTempFile>> {
-    let parent = destination.parent().filter(|parent| !parent.as_os_str().is_empty());
-    let directory = parent.unwrap_or(Path::new("."));
-    let mut writer = BufWriter::new(tempfile::Builder::new().make_in(directory, create_private)?);
+/// Writes the header to the new version of the file.
+fn begin_file(destination: &Path) -> io::Result<BufWriter<Replacement>> {
+    let file = OutputFile::claim(destination, "the backup")?;
+    let mut writer = BufWriter::new(file.begin_replacement(Readers::OnlyOwner)?);
 
     let header =
         Header { hyperscale_backup: BACKUP_FORMAT.version, written_by: RELEASE.to_owned() };
@@ -81,13 +79,8 @@ fn begin_file(destination: &Path) -> io::Result<BufWriter<NamedTempFile>> {
     Ok(writer)
 }
 
-/// Replaces `destination` with the temporary file, once all of it is on disk.
-fn commit_file(mut writer: BufWriter<NamedTempFile>, destination: &Path) -> io::Result<()> {
-    writer.flush()?;
-    let (temporary, _empty_buffer) = writer.into_parts();
-    temporary.as_file().sync_all()?;
-    temporary.persist(destination).map_err(|failed| failed.error)?;
-    Ok(())
+fn commit_file(writer: BufWriter<Replacement>) -> io::Result<()> {
+    writer.into_inner()?.commit()
 }
 
 fn write_line(file: &mut impl io::Write, value: &impl Serialize) -> io::Result<()> {

@@ -31,7 +31,7 @@ pub(super) fn parse_outputs(flags: &[String]) -> Result<Vec<Out>, Failure> {
         );
         return Err(Failure::new(Exit::Invalid, message));
     }
-    Ok(outs)
+    files::claim(outs, "")
 }
 
 /// Exports the metrics of all jobs that the gate owns, until it stops. After a takeover, the new

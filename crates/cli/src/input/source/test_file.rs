@@ -34,6 +34,7 @@ fn read_standard_input(text: &mut Vec<u8>) -> std::io::Result<usize> {
     static INPUT: OnceLock<Vec<u8>> = OnceLock::new();
 
     if INPUT.get().is_none() {
+        hyperscale_system::files::note_input("/dev/stdin");
         std::io::stdin().take(FILE_BYTES_READ).read_to_end(text)?;
     }
     *text = INPUT.get_or_init(|| std::mem::take(text)).clone();
@@ -69,7 +70,7 @@ impl TestFile {
         let (name, directory, read) = if source == "-" {
             ("standard input", Path::new("."), read_standard_input(&mut text))
         } else {
-            let read = std::fs::File::open(source)
+            let read = hyperscale_system::files::open_input(source)
                 .and_then(|file| file.take(FILE_BYTES_READ).read_to_end(&mut text));
             (source, Path::new(source).parent().unwrap_or(Path::new(".")), read)
         };

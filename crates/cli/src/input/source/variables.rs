@@ -26,7 +26,7 @@ fn read_file(path: &Path, variables: &mut ComposeVariables) -> Result<(), Failur
     let subject = format!("--env-file {}", path.display());
     let invalid = |error: &dyn std::error::Error| Failure::caused(Exit::Invalid, &subject, error);
 
-    let bytes = std::fs::read(path).map_err(|error| invalid(&error))?;
+    let bytes = hyperscale_system::files::read_input(path).map_err(|error| invalid(&error))?;
     let text = hyperscale_charset::decode(&bytes).map_err(|error| invalid(&error))?;
     let incomplete_lines = variables
         .read(&text.with_line_feeds(), &|name| std::env::var(name).ok())

@@ -78,10 +78,13 @@ pub(super) async fn run(
 
     let source = matches.get_one::<PathBuf>("file").map(|path| path.to_string_lossy());
     GivenFlags::of_matches("k6 run", definition, matches).record(&mut compiled, source.as_deref());
-    // This returns all outputs of the test. If one of them logs failed requests, it also changes
-    // the plan to record those.
-    let outs = row_paths::outputs_for(&out_flags, &mut compiled, &source.unwrap_or_default())
-        .map_err(|failure| usage(failure.to_string()))?;
+    let outs = row_paths::outputs_for(
+        &out_flags,
+        &mut compiled,
+        Some(&script),
+        &source.unwrap_or_default(),
+    )
+    .map_err(|failure| usage(failure.to_string()))?;
 
     process::raise_descriptor_limit();
     // The argument parser rejects `--gate` together with `--on`.
@@ -97,8 +100,6 @@ pub(super) async fn run(
         return Ok(Exit::Passed); // `--dry-run` has printed the Kubernetes objects.
     };
 
-    // Output files of an earlier run are removed, so that they cannot be mistaken for new ones.
-    files::clear(&outs)?;
     let test = Test { compiled, script: Some(script), locustfile: None };
     let opens_web_ui = false;
     let options = RunOptions::new(&outs, view, None);
@@ -150,7 +151,6 @@ async fn run_at_gate(
     }
     compiled.plan.run.workers = own.platform.workers;
     samples::attach_to_test(&outs, &mut compiled, samples::WorkerLifetime::Persistent)?;
-    files::clear(&outs)?;
 
     let api = gate::api(&own.gate)?;
     let job = hyperscale_runner::gate::submit(&api, compiled).await?;

@@ -41,7 +41,7 @@ impl SystemRoots {
         if let Some(file) = &own_file
             && file.is_file()
         {
-            match std::fs::read(file) {
+            match hyperscale_system::files::read_input(file) {
                 Ok(bytes) => add_unicode_pem(&mut certificates, &bytes),
                 Err(error) => tracing::warn!(%error, "cannot read SSL_CERT_FILE"),
             }

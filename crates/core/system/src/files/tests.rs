@@ -4,6 +4,10 @@ use std::io::{ErrorKind, Write as _};
 use super::platform::share_with_everyone;
 use super::*;
 
+fn create_output(path: &Path) -> io::Result<File> {
+    OutputFile::claimed(path)?.create()
+}
+
 fn shared_directory() -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     share_with_everyone(directory.path()).unwrap();
@@ -93,7 +97,7 @@ fn the_null_device_takes_output() {
     for path in names.map(Path::new) {
         assert!(is_device(path));
         create_output(path).unwrap().write_all(b"text").unwrap();
-        append_to_output(path).unwrap().write_all(b"text").unwrap();
+        OutputFile::claimed(path).unwrap().append().unwrap().write_all(b"text").unwrap();
     }
 }
 

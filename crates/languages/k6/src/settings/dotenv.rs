@@ -71,7 +71,9 @@ impl Settings {
 
         let mut contents = Contents::default();
         for name in file_names(stage).into_iter().filter(|name| is_wanted(&folder.join(name))) {
-            let problem = match hyperscale_charset::read(folder.join(&name)) {
+            let problem = match hyperscale_system::files::open_input(folder.join(&name))
+                .and_then(hyperscale_charset::read_from)
+            {
                 Ok(text) => match hyperscale_charset::dotenv::parse(&text) {
                     Ok(variables) => {
                         contents.variables.extend(variables);

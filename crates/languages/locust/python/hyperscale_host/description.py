@@ -15,7 +15,7 @@ from typing import Any
 from locust import LoadTestShape, TaskSet, User
 from locust.env import Environment
 
-from . import options, own_verdict, package, planned_shape, schedule, shared_state
+from . import files, options, own_verdict, package, planned_shape, schedule, shared_state
 from .errors import Refusal
 from .uploads import Uploads, shown
 from .users import is_pytest_function
@@ -195,7 +195,7 @@ def of_test(environment: Environment, settings: dict[str, Any]) -> tuple[dict[st
     settings["has_own_verdict"] = can_fail_test or settings["has_plugin_check"]
     variables = {**code.variables(), **settings["variables"]}
     values = {**variables, **{name: value for name, value in options.of_file(parsed).items() if type(value) is str}}
-    uploads = select_uploads(code, values, settings, own_outputs(parsed))
+    uploads = select_uploads(code, values, settings, {Path(it) for _, it in files.outputs(parsed)})
     launch, private = launch_of(code, uploads, settings, timeline) if parsed.master else ({}, {})
     private.update(variables=variables, options=settings["options"], command_line=settings["command_line"])
     place = "first_process" if not parsed.master else "machine" if settings["processes"] else "cluster"
@@ -249,16 +249,6 @@ def take_turns(environment: Any) -> None:
     tasks: Any = sys.modules[TaskSet.__module__]
     tasks.random = SimpleNamespace(choice=lambda it: next(turns.setdefault(id(it), cycle(dict.fromkeys(it)))))
     TaskSet.wait_time = lambda _: 0
-
-
-def own_outputs(parsed: Namespace) -> set[Path]:
-    """The files that Locust writes on this machine, which workers do not need."""
-    names = [parsed.html_file, parsed.logfile]
-    if parsed.csv_prefix:
-        names += [f"{parsed.csv_prefix}_{table}.csv" for table in ("stats", "stats_history", "failures", "exceptions")]
-    if json_file := getattr(parsed, "json_file", None):
-        names.append(f"{json_file}.json")
-    return {Path(os.path.abspath(name)) for name in names if name}
 
 
 def select_uploads(

@@ -23,7 +23,20 @@ from locust import LoadTestShape, log, runners
 from locust.env import Environment
 from locust.rpc import rpc
 
-from . import client, description, fork_hazards, fork_server, frames, keyboard, options, own_verdict, terminal, worker
+from . import (
+    client,
+    description,
+    files,
+    fork_hazards,
+    fork_server,
+    frames,
+    keyboard,
+    options,
+    own_verdict,
+    package,
+    terminal,
+    worker,
+)
 from .coordinator import Coordinator, Server
 from .director import Director, HeadlessDirector, Run, WorkerDirector
 from .errors import Refusal, describe, is_own_exit, raised_at
@@ -45,6 +58,7 @@ logger = logging.getLogger("locust.main")
 class FirstProcess:
     def __init__(self, settings: dict[str, Any]) -> None:
         self.settings = settings
+        self.inputs = files.Inputs()
         self.link = Link()
         self.job_sockets = socket(fileno=settings["sockets"][1])
         self.control = socket(fileno=settings["sockets"][2])
@@ -74,7 +88,9 @@ class FirstProcess:
         mode = settings["mode"] = options.choose_mode(parsed, settings["is_like_locust"])
         if not settings["is_like_locust"]:
             options.check_user_classes(parsed.user_classes, self.class_names)
-        self.tell({"Ok": {"own": own, "processes": parsed.processes, "mode": mode}})
+        # Locust truncates its tables before the test starts, so the client must check them now.
+        used_files = {"inputs": self.list_inputs(parsed), "outputs": files.outputs(parsed)}
+        self.tell({"Ok": {"own": own, "processes": parsed.processes, "mode": mode, **used_files}})
         settings.update(json.loads(self.lines.readline()))
         # This covers both `--threshold` and `--set thresholds=...` of `hyperscale locust`.
         settings["may_have_thresholds"] = any("threshold" in word for word in own)
@@ -102,6 +118,12 @@ class FirstProcess:
         needs_options = parsed.master and not settings["is_forked"]
         settings["options"] = options.pack(parsed, bool(settings["processes"])) if needs_options else {}
         return parsed
+
+    def list_inputs(self, parsed: Namespace) -> list[str]:
+        code = package.Code([])
+        modules = [str(it) for it in code.modules]
+        values = [it for it in (*options.of_file(parsed).values(), *code.variables().values()) if type(it) is str]
+        return [*modules, *self.inputs.so_far(modules, [*code.words, *values], parsed)]
 
     def replace_network(self) -> None:
         """The messages of this master go through the cluster, and the coordinator watches its workers."""
@@ -146,6 +168,7 @@ class FirstProcess:
         # The fork server has closed these descriptors, and their numbers may be in use again.
         self.job_sockets.detach()
         self.control.detach()
+        self.inputs.is_watching = False
         options.change_to_worker(parsed, self.settings["is_like_locust"])
         self.worker = worker.start(worker_settings, self.link)
         self.worker.use_switchboard(switchboard)
@@ -197,8 +220,11 @@ class FirstProcess:
 
     def open_run(self, environment: Environment) -> Run:
         """Asks the client for a job."""
+        # Listeners of `init` have read more files. Those that are read from here on are only uploaded.
+        self.inputs.is_watching = False
+        inputs = self.inputs.so_far([], [], options.of_environment(environment))
         test, timeline = description.of_test(environment, self.settings)
-        self.tell({"Ok": test})
+        self.tell({"Ok": {**test, "inputs": inputs}})
         self.settings["warnings"].clear()
         job = Job(self.job_sockets)
 

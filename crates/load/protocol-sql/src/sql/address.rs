@@ -271,7 +271,8 @@ fn read_pem(path_or_pem: &str) -> Result<String, SqlAddressError> {
     if path_or_pem.trim_start().starts_with("-----BEGIN") {
         return Ok(path_or_pem.to_owned());
     }
-    hyperscale_charset::read(path_or_pem)
+    hyperscale_system::files::open_input(path_or_pem)
+        .and_then(hyperscale_charset::read_from)
         .map_err(|cause| SqlAddressError::UnreadableFile { path: path_or_pem.to_owned(), cause })
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hyperscale_net::Dialer;
 use hyperscale_net::control::ReusableConnection;
-use hyperscale_system::files::append_to_output;
+use hyperscale_system::files::OutputFile;
 use hyperscale_system::socket;
 use tokio::fs::File;
 use tokio::io::AsyncWriteExt as _;
@@ -246,7 +246,8 @@ async fn append_to_file(cached: &mut Option<File>, path: &Path, message: &[u8]) 
         None => {
             // Opening a pipe blocks until it has a reader.
             let path = path.to_owned();
-            let opened = tokio::task::spawn_blocking(move || append_to_output(&path)).await?;
+            let opened =
+                tokio::task::spawn_blocking(move || OutputFile::claimed(&path)?.append()).await?;
             cached.insert(File::from_std(opened?))
         }
     };

@@ -79,7 +79,8 @@ fn open_webhook(path: &str) -> Result<OutputParts, TemplateError> {
 }
 
 fn read_request(path: &str) -> Result<RequestFile, TemplateError> {
-    let text = hyperscale_charset::read(path)
+    let text = hyperscale_system::files::open_input(path)
+        .and_then(hyperscale_charset::read_from)
         .map_err(|source| TemplateError::Unreadable { path: path.to_owned(), source })?;
     RequestFile::parse(&text)
         .map_err(|source| TemplateError::Invalid { path: path.to_owned(), source })

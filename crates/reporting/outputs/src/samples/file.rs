@@ -6,7 +6,7 @@ use std::path::Path;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use hyperscale_system::files::create_output;
+use hyperscale_system::files::OutputFile;
 
 use crate::delivery::stats::DeliveryStats;
 
@@ -25,7 +25,7 @@ impl SampleFile {
             return Ok(Self::Plain(Box::new(io::stdout())));
         }
 
-        let file = create_output(path)?;
+        let file = OutputFile::claimed(path)?.create()?;
         if is_gzip(path) {
             Ok(Self::Gzip(Box::new(GzEncoder::new(file, Compression::fast()))))
         } else {

@@ -132,7 +132,7 @@ impl Variables {
     /// Reads the file that a variable names.
     pub(super) fn file(&mut self, variable: &'static str) -> Result<Option<String>, SettingsError> {
         let Some(path) = self.text(variable) else { return Ok(None) };
-        match hyperscale_charset::read(&path) {
+        match hyperscale_system::files::open_input(&path).and_then(hyperscale_charset::read_from) {
             Ok(contents) => Ok(Some(contents)),
             Err(source) => Err(SettingsError::UnreadableFile { variable, path, source }),
         }

@@ -98,8 +98,11 @@ fn a_suite_with_a_mistake_sends_nothing() {
 
     for (line, words) in [
         ("run .", "c.yaml:2:1"),
-        ("run a.yaml b.yaml", "b.yaml would overwrite out.json of a.yaml"),
-        ("run a.yaml b.yaml -o json=b.yaml", "the suite would overwrite b.yaml"),
+        (
+            "run a.yaml b.yaml",
+            "b.yaml would overwrite out.json, the file of the output `json` of a.yaml",
+        ),
+        ("run a.yaml b.yaml -o json=b.yaml", "would overwrite b.yaml, which this command reads"),
         ("run a.yaml b.yaml --open", "--open is for one test"),
         ("run a.yaml --environment prod", "unknown environment `prod`"),
         ("run a.yaml http://127.0.0.1:1", "run `http://127.0.0.1:1` alone"),

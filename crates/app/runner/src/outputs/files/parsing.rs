@@ -5,9 +5,7 @@ use std::path::{Path, PathBuf};
 
 use hyperscale_outputs::{Output, SampleOutput, Variables, redact_credentials};
 use hyperscale_plan::Secrets;
-use hyperscale_system::files::{follow_links, is_device};
-use hyperscale_system::paths::{canonicalize, comparison_key};
-use hyperscale_yaml::Compiled;
+use hyperscale_system::files::follow_links;
 
 use super::{Kind, Out, RowOutput, check_writable};
 use crate::exit::{Exit, Failure};
@@ -51,13 +49,6 @@ fn parse_with(outs: &[String], overrides: &Secrets) -> Result<Vec<Out>, Failure>
         }
     }
 
-    let is_shared = |file: &&Path| {
-        parsed.iter().filter(|out| comparison_key(&out.path) == comparison_key(file)).count() > 1
-    };
-    if let Some(file) = Out::sampling(&parsed).filter_map(SampleOutput::file).find(is_shared) {
-        let message = format!("only one --out can go to `{}`", file.display());
-        return Err(Failure::invalid(message));
-    }
     if parsed.iter().filter(|out| out.is_stdout()).count() > 1 {
         let message = "only one --out can go to standard output (`-`)";
         return Err(Failure::invalid(message));
@@ -91,11 +82,6 @@ pub fn parse_for_test(
     // Streams match by name alone, so one flag replaces all of the test's backends of that kind.
     from_test.retain(|out| outs.iter().all(|from_flag| from_flag.kind != out.kind));
     outs.extend(from_test);
-
-    if let Some(out) = outs.iter().find(|out| is_same_file(&out.path, Path::new(test))) {
-        let message = format!("--out would overwrite the test file {}", out.path.display());
-        return Err(Failure::invalid(message));
-    }
     Ok(outs)
 }
 
@@ -104,42 +90,6 @@ pub fn check_requests(test: &str, outputs: &[(String, String)]) -> Result<(), Fa
     let requests = outputs.iter().filter(|(kind, _)| Output::reads_file(kind));
     let requests: Vec<_> = requests.cloned().collect();
     parse_for_test(&[], &requests, &Secrets::default(), test).map(drop)
-}
-
-/// The outputs that do not replace a baseline file, which must outlive a run without a result.
-pub fn without_baseline(
-    outs: &[Out],
-    out_flags: &[String],
-    baseline: &[PathBuf],
-    test: &Compiled,
-) -> Result<Vec<Out>, Failure> {
-    let from_flags = out_flags.iter().filter_map(|out| out.split_once('='));
-    let from_test = test.outputs.iter().map(|(kind, path)| (kind.as_str(), path.as_str()));
-    let to_baseline: Vec<String> = from_flags
-        .chain(from_test)
-        .filter(|(_, path)| is_in_baseline(Path::new(path), baseline))
-        .map(|(kind, path)| format!("{kind}={path}"))
-        .collect();
-
-    let to_baseline = parse(&to_baseline)?;
-    Ok(outs.iter().filter(|out| !to_baseline.contains(out)).cloned().collect())
-}
-
-/// Whether a file is one of the baseline's paths, or a result in one of its folders.
-fn is_in_baseline(file: &Path, baseline: &[PathBuf]) -> bool {
-    let is_json = file.extension().is_some_and(|extension| extension == "json");
-    let name = file.file_name().unwrap_or_default();
-    baseline
-        .iter()
-        .any(|path| is_same_file(file, path) || (is_json && is_same_file(file, &path.join(name))))
-}
-
-/// Whether both paths lead to the same existing file. URLs, devices, and new files equal nothing.
-fn is_same_file(left: &Path, right: &Path) -> bool {
-    if is_device(left) {
-        return false;
-    }
-    matches!((canonicalize(left), canonicalize(right)), (Ok(left), Ok(right)) if left == right)
 }
 
 /// Parses an output that also reads k6's environment variables: a sample output, StatsD, or the
@@ -157,7 +107,7 @@ fn parse_k6_output(
         let dashboard = dashboard::parse(argument, &mut variables)
             .map_err(|error| invalid_output(kind, &error))?;
         if let Some(page) = dashboard.page {
-            outs.push(Out { kind: Kind::Page(page), path: PathBuf::new() });
+            outs.push(Out::new(Kind::Page(page), PathBuf::new()));
         }
         if let Some(path) = dashboard.report_path {
             // In k6, a report that cannot be written does not fail the test.
@@ -174,7 +124,7 @@ fn parse_k6_output(
         let output = output.map_err(|error| invalid_output(kind, &error))?;
         // Its file is checked by creating it, here or on a worker, before any load.
         let path = output.file().map(Path::to_owned).unwrap_or_default();
-        outs.push(Out { kind: Kind::Samples(output.into()), path });
+        outs.push(Out::new(Kind::Samples(output.into()), path));
     } else {
         return Ok(None);
     }
@@ -209,7 +159,7 @@ fn parse_own(out: &str) -> Result<Out, Failure> {
         is_file = output.map_err(|error| invalid_output(name, &error))?.is_file();
     }
 
-    let out = Out { kind, path: PathBuf::from(path) };
+    let out = Out::new(kind, PathBuf::from(path));
     if is_file {
         check_path(&out, &subject)?;
     }
