@@ -291,6 +291,6 @@ def launch_of(
     launch.update(needs_all_statistics=passes_exit_code and launch["reads_statistics"])
     if settings["processes"] or not uploads:
         return launch, {"interpreter": sys.executable, "start_in": settings["start_in"], "locustfiles": paths}
-    archive = code.archive(uploads, settings["directory"])
+    archive, secret_files = code.archive(uploads, settings["directory"])
     packages, sources = package.packages(paths, settings["directory"])
-    return {**launch, **archive, **packages}, sources
+    return {**launch, **archive, **packages}, {**sources, "secret_files": secret_files}

@@ -7,6 +7,7 @@ import os
 import re
 import sys
 import zipfile
+from base64 import b64encode
 from dataclasses import asdict
 from functools import partial
 from importlib.metadata import distributions
@@ -65,21 +66,23 @@ class Code:
                 return f"`{found[0]}` at {path.name}:{len(text[: found.end()].splitlines())}"
         return None
 
-    def archive(self, uploads: Uploads, directory: str) -> dict[str, Any]:
-        """Writes `files.zip`, and returns the paths within it."""
+    def archive(self, uploads: Uploads, directory: str) -> tuple[dict[str, Any], dict[str, str]]:
+        """Writes `files.zip`. Returns the paths within it, and the secret files that it lacks, in Base64."""
         root = os.path.commonpath([Path.cwd(), *uploads.sizes])
         target = Path(directory, "files.zip")
+        secret = uploads.secret_files()
         with zipfile.ZipFile(target, "w") as archive:
-            for path in sorted(uploads.sizes):
+            for path in sorted(uploads.sizes.keys() - secret):
                 archive.writestr(zipfile.ZipInfo(os.path.relpath(path, root)), path.read_bytes(), zipfile.ZIP_DEFLATED)
         if target.stat().st_size > ARCHIVE_BYTES_MAX:
             raise uploads.too_large()
         used = [it for it in sys.path if any(module.is_relative_to(os.path.abspath(it)) for module in self.modules)]
-        return {
+        paths = {
             "start_in": os.path.relpath(".", root),
             "import_from": [os.path.relpath(it or ".", root) for it in used],
             "locustfiles": [os.path.relpath(it) for it in self.locustfiles],
         }
+        return paths, {os.path.relpath(it, root): b64encode(it.read_bytes()).decode() for it in sorted(secret)}
 
 
 def packages(locustfiles: list[str], directory: str) -> tuple[dict[str, Any], dict[str, Any]]:

@@ -24,6 +24,8 @@ ARCHIVE_BYTES_MAX = 64 << 20
 # These limits apply before compression, and refuse a home directory quickly.
 FILE_BYTES_MAX = 512 << 20
 FILES_MAX = 20_000
+# Secrets are a part of the entries of a ledger, so they must stay small.
+SECRET_BYTES_MAX = 256 << 10
 NAMES_IN_WARNING_MAX = 5
 JOINED_PARTS_MAX = 4
 ARCHIVE_MEMBERS_MAX = 1_000
@@ -149,6 +151,16 @@ class Uploads:
             elif depth > 1 and os.path.isdir(path) and path not in self.folders:
                 self.find_joined_paths(path, depth - 1)
 
+    def secret_files(self) -> set[Path]:
+        """The private files that are sent as secrets, which a cluster encrypts. Keys are small, so they come first."""
+        chosen = set()
+        room = SECRET_BYTES_MAX
+        for path in sorted(self.named_private, key=lambda it: (self.sizes[it], it)):
+            room -= self.sizes[path]
+            if room >= 0:
+                chosen.add(path)
+        return chosen
+
     def warnings(self) -> list[str]:
         advice = "To upload a file, name it in the locustfile by its relative path"
         warnings = []
@@ -158,6 +170,9 @@ class Uploads:
             warnings.append(f"the test may need files that workers will not have: {listed(self.unreachable)}. {advice}")
         if self.named_private:
             warnings.append(f"private files are uploaded, because the test names them: {listed(self.named_private)}")
+        if plain := self.named_private - self.secret_files():
+            limit = f"{SECRET_BYTES_MAX >> 10} KiB"
+            warnings.append(f"a cluster encrypts up to {limit} of private files, and so not these: {listed(plain)}")
         return warnings
 
     def too_large(self) -> Refusal:

@@ -7,7 +7,9 @@ import os
 import random
 import sys
 import zipfile
+from base64 import b64decode
 from functools import partial
+from pathlib import Path
 from time import monotonic
 from typing import Any, NamedTuple
 
@@ -349,6 +351,10 @@ def enter_files(settings: dict[str, Any]) -> None:
     if os.path.exists(archive):
         with zipfile.ZipFile(archive) as files:
             files.extractall(root)
+        for name, content in settings.get("secret_files", {}).items():
+            path = Path(root, name)
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(b64decode(content))
         os.makedirs(start, exist_ok=True)
         sys.path += [os.path.join(root, it) for it in settings["import_from"]]
     os.chdir(start)

@@ -1,9 +1,10 @@
-//! Neither Locust's outputs nor ours replace a file that the locustfile reads.
+//! Neither Locust's outputs nor ours replace a file that the locustfile reads, and a cluster keeps
+//! its keys encrypted.
 
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{Recorder, WITHIN, World};
 
-use super::{start, write};
+use super::{start, task, write};
 
 const CODE: &str = "
 import helper
@@ -48,4 +49,24 @@ fn an_output_that_is_an_input_is_refused_and_an_earlier_report_is_not() {
 
     run("--csv new").expect(0);
     run("--csv new").expect(0);
+}
+
+#[needs("locust")]
+#[test]
+fn a_key_file_reaches_the_workers_and_is_in_no_stored_archive() {
+    let (world, target) = (World::new().with_python(), Recorder::start());
+    let (control, _workers) = world.system(1);
+    write(&world, &task("self.client.get(open('test/client.key').read())"));
+    world.write("test/client.key", "/opened");
+
+    let line = format!("submit FILE --watch --vus 1 --iterations 1 --gate {}", control.api);
+    start(&world, &line, &target.url).end(2 * WITHIN).expect(0);
+
+    assert!(target.paths().contains(&"/opened".to_owned()));
+    // An archive has the names of its members in plain text.
+    let blobs = std::fs::read_dir(world.path("data/gate-blobs")).unwrap();
+    let stored: Vec<u8> =
+        blobs.flat_map(|blob| std::fs::read(blob.unwrap().path()).unwrap()).collect();
+    let stored = String::from_utf8_lossy(&stored);
+    assert!(stored.contains("test/locustfile.py") && !stored.contains("test/client.key"));
 }
