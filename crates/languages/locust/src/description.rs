@@ -1,6 +1,7 @@
 //! What the client and the first process tell each other about the test.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use hyperscale_plan::ShortRamp;
 use serde::{Deserialize, Serialize};
@@ -111,6 +112,9 @@ pub struct Description {
     pub(crate) reads_any_variable: bool,
     /// The file's own options that do not have their defaults.
     pub(crate) custom_options: BTreeMap<String, String>,
+    /// The files that the test has read while it was loaded.
+    #[serde(default)]
+    pub(crate) inputs: Vec<PathBuf>,
     /// The sizes of the files that workers on other machines get, by path.
     pub(crate) files: BTreeMap<String, usize>,
     /// Warnings to show before the test starts.

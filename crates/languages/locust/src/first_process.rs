@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -14,6 +14,7 @@ use std::time::Duration;
 use hyperscale_model::BlobHash;
 use hyperscale_plan::{ArgumentRecorder, Plan, Secrets};
 use hyperscale_system::TerminalModes;
+use hyperscale_system::files::{OutputFile, note_input};
 use hyperscale_system::local_socket::LocalStream;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -51,6 +52,10 @@ pub struct Options {
     pub processes: Option<i32>,
     /// What starts the test.
     pub mode: Mode,
+    /// The files that the test reads, as far as they are known after its import.
+    inputs: Vec<PathBuf>,
+    /// The files that Locust itself writes, each after its flag.
+    outputs: Vec<(String, PathBuf)>,
 }
 
 /// The ways to run Locust.
@@ -116,6 +121,8 @@ pub struct FirstProcess {
     pub(crate) secrets: Arc<Mutex<Secrets>>,
     /// Python cannot restore these if it is killed while it reads keys or a password.
     terminal_modes: Option<TerminalModes>,
+    /// Keeps other outputs away from the files that Locust writes.
+    claims: Vec<OutputFile>,
 }
 
 impl From<io::Error> for LoadError {
@@ -163,10 +170,17 @@ impl FirstProcess {
             logger,
             secrets,
             terminal_modes,
+            claims: Vec::new(),
         };
 
         let options: Options = first.read()?;
         first.mode = options.mode;
+
+        options.inputs.iter().for_each(note_input);
+        for (flag, path) in &options.outputs {
+            let claim = OutputFile::claim(path, &format!("Locust's {flag}"));
+            first.claims.push(claim.map_err(|error| LoadError::Refused(error.to_string()))?);
+        }
         Ok((Arc::new(first), options))
     }
 

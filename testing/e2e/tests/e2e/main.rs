@@ -56,6 +56,7 @@ mod many_vus;
 mod origins;
 mod others;
 mod overload;
+mod own_ports;
 mod packages;
 mod page_modules;
 mod pages;

@@ -1,0 +1,72 @@
+//! Neither Locust's outputs nor ours replace a file that the locustfile reads, and a cluster keeps
+//! its keys encrypted.
+
+use hyperscale_test_requires::needs;
+use hyperscale_testkit::{Recorder, WITHIN, World};
+
+use super::{start, task, write};
+
+const CODE: &str = "
+import helper
+ROWS = open('-'.join(['old', 'run']) + '_stats.csv').read()
+class Shopper(HttpUser):
+    @task
+    def buy(self):
+        self.client.get(open('paths.txt').read())
+@events.quit.add_listener
+def check(**_):
+    os.path.exists('new_stats.csv')
+";
+
+#[needs("locust")]
+#[test]
+fn an_output_that_is_an_input_is_refused_and_an_earlier_report_is_not() {
+    let (world, target) = (World::new(), Recorder::start());
+    write(&world, CODE);
+    let inputs = [("test/helper.py", "A = 1"), ("old-run_stats.csv", "rows"), ("paths.txt", "/a")];
+    for (name, content) in inputs {
+        world.write(name, content);
+    }
+    let run = |flags: &str| {
+        let line = format!("locust -f FILE --headless -u 1 -t 1s {flags}");
+        start(&world, &line, &target.url).end(2 * WITHIN)
+    };
+
+    for flags in [
+        "--csv old-run",
+        "--html paths.txt",
+        "--html test/locustfile.py",
+        "--logfile test/helper.py",
+        "--out csv=paths.txt",
+        "--html report.html --out report.html",
+    ] {
+        run(flags).refuses(104, &["would overwrite"]);
+    }
+    assert_eq!(target.paths(), [""; 0]);
+    for (name, content) in inputs {
+        assert_eq!(world.read(name), content);
+    }
+
+    run("--csv new").expect(0);
+    run("--csv new").expect(0);
+}
+
+#[needs("locust")]
+#[test]
+fn a_key_file_reaches_the_workers_and_is_in_no_stored_archive() {
+    let (world, target) = (World::new().with_python(), Recorder::start());
+    let (control, _workers) = world.system(1);
+    write(&world, &task("self.client.get(open('test/client.key').read())"));
+    world.write("test/client.key", "/opened");
+
+    let line = format!("submit FILE --watch --vus 1 --iterations 1 --gate {}", control.api);
+    start(&world, &line, &target.url).end(2 * WITHIN).expect(0);
+
+    assert!(target.paths().contains(&"/opened".to_owned()));
+    // An archive has the names of its members in plain text.
+    let blobs = std::fs::read_dir(world.path("data/gate-blobs")).unwrap();
+    let stored: Vec<u8> =
+        blobs.flat_map(|blob| std::fs::read(blob.unwrap().path()).unwrap()).collect();
+    let stored = String::from_utf8_lossy(&stored);
+    assert!(stored.contains("test/locustfile.py") && !stored.contains("test/client.key"));
+}
