@@ -13,6 +13,7 @@ pub(super) fn compile_adjusted(
     mut loaded: Loaded,
     args: &LoadArgs,
 ) -> Result<(Compiled, Script), Failure> {
+    refuse_replaced_rate(&loaded, args)?;
     let absent = loaded.select_workflows(&args.adjust.workflows).map_err(Failure::invalid)?;
     let (mut compiled, script) = compile(loaded, Dialect::Own, &args.overrides())?;
 
@@ -28,4 +29,20 @@ pub(super) fn compile_adjusted(
         script.add_threshold(plan, &threshold).map_err(Failure::invalid)?;
     }
     Ok((compiled, script))
+}
+
+/// As in k6, `--duration` replaces all scenarios with VUs that send as fast as they can. That must
+/// not happen to a scenario whose rate protects its target.
+fn refuse_replaced_rate(loaded: &Loaded, args: &LoadArgs) -> Result<(), Failure> {
+    let is_unlimited = args.duration.is_some()
+        && args.rate().is_none()
+        && args.iterations.is_none()
+        && !args.smoke;
+    match loaded.scenario_with_rate(&args.adjust.workflows) {
+        Some(name) if is_unlimited => Err(Failure::invalid(format!(
+            "--vus and --duration would replace the rate of the scenario `{name}` with VUs that send \
+             as fast as they can; add --rate, or change the scenario in the script"
+        ))),
+        Some(_) | None => Ok(()),
+    }
 }

@@ -10,6 +10,7 @@ use crate::scenario::{LOAD_DEFINITIONS, definitions};
 use crate::script::Script;
 use crate::selection::{UnknownScenario, is_workload_key, retain_scenarios};
 use crate::settings::{Notice, REPLACES_SCENARIOS};
+use crate::table::entries;
 use crate::threshold::{InvalidThreshold, scenario_tag, thresholds};
 
 /// The reason that a flag cannot be applied to a script.
@@ -43,6 +44,20 @@ pub enum AdjustError {
 }
 
 impl Loaded {
+    /// Returns a scenario that the script gives an arrival rate, among those with these names, or
+    /// among all without names.
+    #[must_use]
+    pub fn scenario_with_rate(&self, names: &[String]) -> Option<&str> {
+        let has_rate = |scenario: &Value| {
+            scenario["executor"].as_str().is_some_and(|name| name.ends_with("arrival-rate"))
+        };
+        entries(&self.script_options, "scenarios")
+            .find(|(name, scenario)| {
+                has_rate(scenario) && (names.is_empty() || names.contains(name))
+            })
+            .map(|(name, _)| name.as_str())
+    }
+
     /// Keeps only the named scenarios, or all without names. Returns the names of the others.
     ///
     /// # Errors

@@ -28,7 +28,7 @@ use crate::files::Files;
 use crate::form::{Form, FormError};
 use crate::scenario::{LOAD_DEFINITIONS, SHORTCUTS, normalize_case};
 use crate::selection::Selection;
-use crate::table::{Effect, SETTINGS, Scope, Setting, Values, entries};
+use crate::table::{Effect, SETTINGS, Scope, Setting, Values};
 
 /// The end of the warning that a source with higher precedence has replaced the scenarios.
 pub(crate) const REPLACES_SCENARIOS: &str = "replaces all `scenarios`";
@@ -350,32 +350,12 @@ impl Settings {
 
         for (name, layer) in layers {
             let layer = self.applicable_options(name, layer, notices);
-            if name == "flags" {
-                notices.extend(self.replaced_rate_error(&options, &layer));
-            }
             remove_replaced_load(&mut options, name, &layer, notices);
             merge_layer(&mut options, layer, merges_tags);
         }
 
         notices.extend(self.unused_vus_notice(&options));
         options
-    }
-
-    /// Refuses `--vus` and `--duration` if they would turn an arrival rate into VUs that send as
-    /// fast as they can. `hyperscale k6` lets them, as k6 does.
-    fn replaced_rate_error(&self, options: &Values, flags: &Values) -> Option<Notice> {
-        let is_rate = |scenario: &Value| {
-            scenario["executor"].as_str().is_some_and(|name| name.ends_with("arrival-rate"))
-        };
-        let (name, _) = entries(options, "scenarios").find(|(_, scenario)| is_rate(scenario))?;
-
-        let is_unlimited = flags.contains_key("duration") && !flags.contains_key("iterations");
-        (is_unlimited && self.dialect == Dialect::Own).then(|| {
-            Notice::Error(format!(
-                "--vus and --duration would replace the rate of the scenario `{name}` with VUs that \
-                 send as fast as they can; add --rate, or change the scenario in the script"
-            ))
-        })
     }
 
     /// Returns a notice if the merged options have `vus`, but no load that uses it.

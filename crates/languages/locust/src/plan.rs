@@ -26,12 +26,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(130);
 
 /// The settings of a test file that apply to a locustfile. Python builds the requests, and has its
 /// own timeouts, cookies, and redirects.
-const LOCUSTFILE_SETTINGS: [&str; 22] = [
+const LOCUSTFILE_SETTINGS: [&str; 21] = [
     "name",
     "description",
     "labels",
     "tags",
-    "env",
     "secrets",
     "workflows",
     "thresholds",

@@ -78,6 +78,7 @@ fn a_value_that_nothing_uses_is_refused() {
         ("--set vars.other=1", "nothing reads `vars.other`"),
         ("--set vars.spare=2", "nothing reads `vars.spare`"),
         ("--environment misspelled", "nothing reads `vars.sise`"),
+        ("--set env.BSAE.default=http://staging.test", "nothing reads `env.BSAE`"),
         ("--set defaults.timeout=5s", "no step inherits `timeout`"),
         ("--set blocks.b=[{\"get\":\"/\"}]", "the block `b` is never used"),
         ("--rate 5 --rps 5", "exclude each other"),

@@ -17,11 +17,10 @@ use crate::table::Values;
 
 /// The settings of a test file that apply to a script. A script builds its own requests, and has
 /// its own options for its load, its thresholds, and its cookies.
-const SCRIPT_SETTINGS: [&str; 19] = [
+const SCRIPT_SETTINGS: [&str; 18] = [
     "name",
     "description",
     "labels",
-    "env",
     "secrets",
     "warmup",
     "run",
@@ -131,7 +130,7 @@ fn advice_for(path: &str) -> &'static str {
             "a script has its own URLs; read the address from a variable such as `__ENV.BASE_URL`, \
              and pass it with -e BASE_URL=URL"
         }
-        "vars" => "pass a value with -e NAME=VALUE, and read it from `__ENV`",
+        "vars" | "env" => "pass a value with -e NAME=VALUE, and read it from `__ENV`",
         "thresholds" => "use --threshold or --no-thresholds",
         "tags" => "use --tag NAME=VALUE",
         "outputs" => "use --out",

@@ -66,6 +66,7 @@ impl<'n> Compiler<'n> {
         plan.net.credential_origins = self.credential_origins(file);
         plan.net.replaced = self.finish_replaced_targets(file);
         self.refuse_unused_defaults(file);
+        self.refuse_unread_declarations(root);
         self.report_unused_blocks(file);
         self.read_outputs(file);
         // `needs` lists the features that a worker must support, including functions in

@@ -82,7 +82,7 @@ fn unused_names(
 }
 
 /// Collects all keys and values below a node.
-fn collect_texts<'n>(node: &'n Node, texts: &mut Vec<&'n str>) {
+pub(super) fn collect_texts<'n>(node: &'n Node, texts: &mut Vec<&'n str>) {
     match &node.kind {
         Kind::Scalar(scalar) => texts.push(&scalar.text),
         Kind::List(items) => items.iter().for_each(|item| collect_texts(item, texts)),

@@ -3,6 +3,8 @@
 use super::Compiler;
 use super::fields::Fields;
 use super::overrides::{has_override, parse_value};
+use super::template_file::template_expressions;
+use super::unused::collect_texts;
 use crate::diagnostics::{Draft, Span};
 use crate::yaml::{Kind, Node};
 
@@ -63,6 +65,36 @@ impl<'n> Compiler<'n> {
                 && (self.options.environment)(name).is_some()
             {
                 self.refuse_if_unused(default, &format!("the variable `{name}` is set"));
+            }
+        }
+    }
+
+    /// Refuses an overridden entry of `env` or `secrets` that no placeholder reads.
+    pub(super) fn refuse_unread_declarations(&mut self, root: &'n Node) {
+        let mut overridden = Vec::new();
+        for section in ["env", "secrets"] {
+            let entries = Fields::of(root).below(section).iter();
+            let entries = entries.filter(|(.., node)| self.is_overridden(node));
+            overridden.extend(entries.map(|(name, _, node)| (format!("{section}.{name}"), node)));
+        }
+        // A script can read these values without a placeholder.
+        if overridden.is_empty() || !self.scripts.is_empty() {
+            return;
+        }
+
+        let Some(in_templates) = template_expressions(root, self.includes, self.options) else {
+            return;
+        };
+        let mut texts = vec![in_templates.as_str()];
+        collect_texts(root, &mut texts);
+
+        for (path, node) in overridden {
+            let continues_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
+            let reads = |text: &&str| {
+                text.split(&path).skip(1).any(|rest| !rest.starts_with(continues_name))
+            };
+            if !texts.iter().any(reads) {
+                self.refuse_if_unused(node, &format!("nothing reads `{path}`"));
             }
         }
     }

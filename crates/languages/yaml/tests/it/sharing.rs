@@ -209,15 +209,13 @@ fn a_constant_that_is_set_and_never_read_is_refused() {
         "vars: {{ region: eu, spare: 1 }}\nenvironments: {{ a: {{ vars: {{ regoin: us, spare: 2, own: 3 }} }} }}\nlabels: {{ l: '${{vars.own}}' }}{WORKFLOWS}"
     );
 
-    let errors = compiled(&[("t.yaml", &test)], &[("environment", "a"), ("vars.other", "1")])
-        .unwrap_err()
-        .items;
+    let errors =
+        compiled(&[("t.yaml", &test)], &[("environment", "a"), ("vars.other", "1")]).unwrap_err();
 
-    let lines: Vec<_> = errors.iter().map(|error| (&*error.message, error.fix())).collect();
-    assert_eq!(
-        lines,
-        [("nothing reads `vars.regoin`", Some("region")), ("nothing reads `vars.other`", None)]
-    );
+    assert_eq!(errors.matches("error: nothing reads").count(), 2, "{errors}");
+    for words in ["`vars.regoin`", "did you mean `region`", "`vars.other`"] {
+        assert!(errors.contains(words), "{words}: {errors}");
+    }
 }
 
 #[test]

@@ -56,7 +56,9 @@ proptest! {
         let base = base.map(BaseUrl::from_text);
         let options = RequestOptions { ignores_cookies: redirects % 2 == 0, ..RequestOptions::default() };
         let method_from = (redirects == 7).then(|| url.clone());
-        let call = HttpCall { method, method_from, url, base, headers, query, body, auth, redirects, events, page: None, options };
+        let default_headers = headers.iter().map(|(name, _)| name.clone()).collect();
+        let private = auth.is_some().then(|| Rc::new(PrivateParts { default_headers, ..PrivateParts::default() }));
+        let call = HttpCall { method, method_from, url, base, headers, query, body, auth, private, redirects, events, page: None, options };
 
         prop_assert_eq!(HttpCall::read(&call.to_call()), Ok(Some(call)));
     }
