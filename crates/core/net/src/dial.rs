@@ -465,7 +465,8 @@ impl Dialer {
 
         let why = if let Some(rule) = blocked.iter().find(|rule| rule.matches(host, ip, *port)) {
             format!("{} is blocked by the test: {rule}", describe_target(host, ip, *port))
-        } else if let Some(old) = replaced.iter().find(|old| old.is_served_at(host, *port)) {
+        } else if replaced.iter().any(|old| old.is_served_at(host, *port)) {
+            let old = describe_target(host, None, *port);
             format!("not sent: this run has replaced the target {old}, but a URL still leads there")
         } else {
             return Ok(());

@@ -1,7 +1,6 @@
 //! The origins that a test trusts with its credentials, and those that an override has replaced.
 
-use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use serde::{Deserialize, Serialize};
 
@@ -43,23 +42,9 @@ impl OriginPattern {
 
 fn is_localhost(host: &str) -> bool {
     match host.parse() {
-        Ok(IpAddr::V4(address)) => address == std::net::Ipv4Addr::LOCALHOST,
+        Ok(IpAddr::V4(address)) => address == Ipv4Addr::LOCALHOST,
         Ok(IpAddr::V6(address)) => address.is_loopback(),
         Err(_not_an_address) => host.eq_ignore_ascii_case("localhost"),
-    }
-}
-
-impl fmt::Display for OriginPattern {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { is_tls, host, port } = self;
-        let (scheme, default_port) = if *is_tls { ("https", 443) } else { ("http", 80) };
-
-        if host.contains(':') {
-            write!(f, "{scheme}://[{host}]")?;
-        } else {
-            write!(f, "{scheme}://{host}")?;
-        }
-        if *port == default_port { Ok(()) } else { write!(f, ":{port}") }
     }
 }
 

@@ -45,7 +45,7 @@ const ORIGIN_HEADERS: [&str; 4] = ["authorization", "cookie", "host", "proxy-aut
 /// The origins that a header or an `auth` is meant for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
-    /// It is no credential.
+    /// It is not a credential.
     Public,
     /// It is a default credential, which belongs to the origins that the test trusts.
     Test,
@@ -126,7 +126,7 @@ impl Provenance<'_> {
     }
 }
 
-/// Whether a header is a standard one that is no credential, such as `accept`.
+/// Whether a header is a standard one that is not a credential, such as `accept`.
 #[must_use]
 pub fn is_public_header(name: &str) -> bool {
     let has_prefix = |prefix: &&str| {
@@ -158,11 +158,20 @@ pub fn web_origin(url: &Url) -> Option<OriginPattern> {
     Some(OriginPattern { is_tls, host, port: url.port_or_known_default()? })
 }
 
+/// Writes an origin as a user would, such as `https://shop.test`.
+#[must_use]
+pub fn origin_text(OriginPattern { is_tls, host, port }: &OriginPattern) -> String {
+    let (scheme, default_port) = if *is_tls { ("https", 443) } else { ("http", 80) };
+    let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
+    let port = if *port == default_port { String::new() } else { format!(":{port}") };
+    format!("{scheme}://{host}{port}")
+}
+
 /// Explains a refusal by a server that has not received the credentials of this scope.
 #[cold]
 pub(crate) fn withheld_remark(scope: Scope, origin: &Origin) -> String {
     let Origin { is_tls, host, port } = origin.clone();
-    let origin = OriginPattern { is_tls, host, port };
+    let origin = origin_text(&OriginPattern { is_tls, host, port });
 
     if scope == Scope::Test {
         format!(

@@ -67,7 +67,7 @@ pub static MCP: Registered = Registered::of::<mcp::Mcp>();
 pub use crate::client::{Protocols, Sessions};
 pub use crate::credential_scope::{
     CREDENTIAL_ORIGINS_KEY, DEFAULT_AUTH_KEY, PrivateParts, is_credential_header, is_public_header,
-    web_origin,
+    origin_text, web_origin,
 };
 pub use crate::grpc::schema::check_grpc_schema;
 pub use crate::http::auth::UrlAuth;

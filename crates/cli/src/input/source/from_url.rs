@@ -13,13 +13,15 @@ use serde_json::{Value, json};
 use url::Url;
 
 use super::load_flags::load_for_url;
-use super::settings::{TestKind, parse_headers, setting_overrides};
+use super::settings::{TestKind, parse_headers, settings_from_flags};
 use super::test_file::{AUTH_VARIABLE, TestFile};
 use crate::flags::load::LoadArgs;
 use crate::input::basic_auth::AuthenticatedUrl;
 
 /// The name of the table that is generated from a file of URLs.
 const URL_TABLE: &str = "list of URLs";
+/// The beginning of the override that is generated from `--header`.
+const HEADERS_OVERRIDE: &str = "defaults.headers=";
 
 /// Generates a test with one request from a URL and flags, and compiles it.
 pub(super) fn compile_url(source: &str, args: &LoadArgs) -> Result<Compiled, Failure> {
@@ -60,7 +62,7 @@ pub(super) fn compile_url_list(
     if let Some(body) = &args.body {
         add_body(&mut step, body, &args.headers)?;
     }
-    let mut test = json!({});
+    let mut test = settings_from_flags(TestKind::Url, args)?;
     test["name"] = json!(
         Path::new(source)
             .file_stem()
@@ -134,16 +136,19 @@ fn compile_generated(
     args: &LoadArgs,
 ) -> Result<Compiled, Failure> {
     if auth_token.is_some() {
-        add_basic_auth(&mut test, args)?;
+        add_basic_auth(&mut test)?;
     }
+
+    // The headers become an override, so that the compiler knows that they come from outside.
+    let headers =
+        test.pointer_mut("/defaults/headers").map(|headers| std::mem::replace(headers, json!({})));
+    let mut sets = Vec::from_iter(headers.map(|headers| format!("{HEADERS_OVERRIDE}{headers}")));
+    sets.extend(args.overrides());
 
     // JSON is valid YAML, so the usual compiler can read it.
     let mut file = TestFile::of_text(&test.to_string(), source, Path::new("."));
     file.auth_token = auth_token;
     file.generated_files = files;
-    // The flags stay overrides, so that the compiler knows that their values come from outside.
-    let mut sets = setting_overrides(TestKind::Url, args)?;
-    sets.extend(args.overrides());
     let mut compiled = file.compile_with(&sets, args, flag_errors)?;
 
     hide_generated_file(&mut compiled, source);
@@ -165,8 +170,9 @@ fn generate_test(source: &str, args: &LoadArgs) -> Result<Value, Failure> {
     let port = tested.port().map_or_else(String::new, |port| format!(":{port}"));
     let name = format!("{}{port}", tested.host_str().unwrap_or("target"));
 
-    let mut test =
-        json!({ "name": name, "workflows": { "main": { "load": load, "steps": [step] } } });
+    let mut test = settings_from_flags(TestKind::Url, args)?;
+    test["name"] = json!(name);
+    test["workflows"] = json!({ "main": { "load": load, "steps": [step] } });
     // A new target then moves the URL, as it does in a test file.
     if new_target(args).is_some() {
         test["target"] = json!(url.origin().ascii_serialization());
@@ -217,14 +223,15 @@ fn add_body(step: &mut Value, body: &str, headers: &[String]) -> Result<(), Fail
 }
 
 /// Sends the credentials as a secret, which keeps them out of the plan and of all results.
-fn add_basic_auth(test: &mut Value, args: &LoadArgs) -> Result<(), Failure> {
-    if parse_headers(&args.headers)?.iter().any(|(name, _)| name == "authorization") {
+fn add_basic_auth(test: &mut Value) -> Result<(), Failure> {
+    let header = &mut test["defaults"]["headers"]["authorization"];
+    if !header.is_null() {
         let message =
             "basic authentication and an `authorization` header exclude each other; use either";
         return Err(Failure::invalid(message));
     }
 
-    test["defaults"]["headers"]["authorization"] = json!("Basic ${secrets.basic_auth}");
+    *header = json!("Basic ${secrets.basic_auth}");
     test["secrets"] = json!({ "basic_auth": { "env": AUTH_VARIABLE } });
     Ok(())
 }
@@ -272,7 +279,9 @@ fn flag_errors(errors: &Diagnostics) -> Failure {
     Failure::invalid(messages.join("\n"))
 }
 
-/// Whether the diagnostic points at the value of `--set` or `--threshold`.
+/// Whether the diagnostic points at the value of a `--set` or `--threshold` that the user has typed.
 fn points_at_flag(diagnostic: &Diagnostic) -> bool {
-    diagnostic.location.as_ref().is_some_and(|place| place.file.starts_with("--"))
+    diagnostic.location.as_ref().is_some_and(|place| {
+        place.file.starts_with("--") && !place.text.starts_with(HEADERS_OVERRIDE)
+    })
 }

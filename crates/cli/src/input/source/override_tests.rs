@@ -1,7 +1,7 @@
 //! An override of a test file takes effect, or is refused.
 
 use hyperscale_plan::{Action, Load, Plan};
-use hyperscale_protocol_http::known_url;
+use hyperscale_protocol_http::{known_url, origin_text};
 
 use super::flag_tests::compile_file;
 
@@ -48,7 +48,7 @@ fn an_absolute_url_that_repeats_the_target_moves_with_it() {
         let plan = plan(SHOP, flags);
 
         assert_eq!(last_url(&plan), url, "{flags}");
-        assert_eq!(Vec::from_iter(plan.net.replaced.iter().map(ToString::to_string)), replaced);
+        assert_eq!(Vec::from_iter(plan.net.replaced.iter().map(origin_text)), replaced);
     }
 }
 

@@ -186,6 +186,7 @@ fn command_line_errors_do_not_show_the_generated_test() {
         ("http://a/<x>", "the URL contains `<`, which must be written as `%3C`"),
         ("http://a/${x}", "unknown name `x`"),
         ("http://a/ --tag a,b=c", "`a,b` is not a valid name for a tag"),
+        ("http://a/ -H a,b:c", "`a,b` is not a valid header name"),
         ("127.0.0.1:99999", "invalid port number"),
         ("www.example.com/path", "for the URL write https://www.example.com/path"),
     ];

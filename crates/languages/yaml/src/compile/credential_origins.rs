@@ -7,7 +7,8 @@ use std::rc::Rc;
 use hyperscale_plan::OriginPattern;
 use hyperscale_plan::expr::{Piece, Template};
 use hyperscale_protocol_http::{
-    CREDENTIAL_ORIGINS_KEY, PrivateParts, is_credential_header, is_public_header, web_origin,
+    CREDENTIAL_ORIGINS_KEY, PrivateParts, is_credential_header, is_public_header, origin_text,
+    web_origin,
 };
 use url::Url;
 
@@ -95,7 +96,7 @@ impl<'n> Compiler<'n> {
 
         // An earlier error may be the reason that the target is missing.
         if of_steps.len() != 1 && !self.collector.has_errors() {
-            let names: Vec<String> = of_steps.iter().map(ToString::to_string).collect();
+            let names: Vec<String> = of_steps.iter().map(origin_text).collect();
             let example =
                 if names.is_empty() { "https://HOST".to_owned() } else { names.join(", ") };
             let message = "the test does not say which origins may get its default credentials";

@@ -6,6 +6,7 @@
 
 use hyperscale_plan::OriginPattern;
 use hyperscale_plan::expr::{Piece, Template};
+use hyperscale_protocol_http::origin_text;
 use url::Url;
 
 use super::Compiler;
@@ -108,6 +109,7 @@ impl<'n> Compiler<'n> {
             *start = moved;
             self.replaced_targets.is_new_one_used = true;
         } else if self.replaced_origins().iter().any(|old| serves(old, &origin)) {
+            let origin = origin_text(&origin);
             let message =
                 format!("the URL leads to {origin}, which this run replaces with {target}");
             let note = "write it as a path below the target, or take its origin from `vars`";

@@ -141,7 +141,7 @@ proptest! {
 
 #[test]
 fn an_environment_lies_between_the_file_and_the_overrides() {
-    let test = "environment: local\nvars: { a: file, b: file, c: file }\nworkflows: { w: { load: { vus: 1, duration: 1s }, steps: [ { get: / } ] } }\n\
+    let test = "environment: local\nvars: { a: file, b: file, c: file }\nworkflows: { w: { load: { vus: 1, duration: 1s }, steps: [ { get: '/${vars.c}' } ] } }\n\
         include: e.yaml\nenvironments: { local: { target: 'http://l' }, staging: { vars: { b: env, c: env } } }";
     let shared = "environments:\n  staging: { target: 'http://s', workflows: { w: { load: once } } }\n  \
         prod: { secrets: { key: { env: UNSET } } }";

@@ -110,7 +110,7 @@ impl Redirect {
     }
 
     /// Whether a header is sent again, if nothing is known of its value. Another origin gets only
-    /// the standard headers that are no credentials.
+    /// the standard headers that are not credentials.
     #[must_use]
     pub fn keeps_header(&self, name: &str) -> bool {
         self.keeps_header_of(Provenance::Unknown { has_default_auth: false }, name, &[])
