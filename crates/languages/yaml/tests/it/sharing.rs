@@ -141,7 +141,7 @@ proptest! {
 
 #[test]
 fn an_environment_lies_between_the_file_and_the_overrides() {
-    let test = "environment: local\nvars: { a: file, b: file, c: file }\nworkflows: { w: { load: { vus: 1, duration: 1s }, steps: [ { get: / } ] } }\n\
+    let test = "environment: local\nvars: { a: file, b: file, c: file }\nworkflows: { w: { load: { vus: 1, duration: 1s }, steps: [ { get: '/${vars.c}' } ] } }\n\
         include: e.yaml\nenvironments: { local: { target: 'http://l' }, staging: { vars: { b: env, c: env } } }";
     let shared = "environments:\n  staging: { target: 'http://s', workflows: { w: { load: once } } }\n  \
         prod: { secrets: { key: { env: UNSET } } }";
@@ -209,15 +209,13 @@ fn a_constant_that_is_set_and_never_read_is_refused() {
         "vars: {{ region: eu, spare: 1 }}\nenvironments: {{ a: {{ vars: {{ regoin: us, spare: 2, own: 3 }} }} }}\nlabels: {{ l: '${{vars.own}}' }}{WORKFLOWS}"
     );
 
-    let errors = compiled(&[("t.yaml", &test)], &[("environment", "a"), ("vars.other", "1")])
-        .unwrap_err()
-        .items;
+    let errors =
+        compiled(&[("t.yaml", &test)], &[("environment", "a"), ("vars.other", "1")]).unwrap_err();
 
-    let lines: Vec<_> = errors.iter().map(|error| (&*error.message, error.fix())).collect();
-    assert_eq!(
-        lines,
-        [("nothing reads `vars.regoin`", Some("region")), ("nothing reads `vars.other`", None)]
-    );
+    assert_eq!(errors.matches("error: nothing reads").count(), 2, "{errors}");
+    for words in ["`vars.regoin`", "did you mean `region`", "`vars.other`"] {
+        assert!(errors.contains(words), "{words}: {errors}");
+    }
 }
 
 #[test]
