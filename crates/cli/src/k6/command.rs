@@ -155,9 +155,7 @@ fn read_settings(matches: &ArgMatches, script_use: ScriptUse) -> Result<Settings
     settings.is_local = true; // `run` changes this for `--gate` and `--on`.
 
     // The log starts first, so that an error in the file has the requested format.
-    if let Some(script) = file_argument(matches, "file") {
-        note_input(script);
-    }
+    note_input(file_argument(matches, "file").unwrap_or(Path::new("/dev/stdin")));
     start_log(&settings)?;
     settings.read_file(default_config_file().as_deref()).map_err(settings_failure)?;
     Ok(settings)

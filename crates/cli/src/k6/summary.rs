@@ -3,6 +3,7 @@
 use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;
 use std::rc::Rc;
+use std::sync::{Mutex, PoisonError};
 
 use hyperscale_k6::{
     Dialect, HttpRequest, HttpResponse, Script, ScriptFailures, ScriptIo, SummaryOptions,
@@ -114,7 +115,9 @@ fn export(script: &Script, result: &JobResult, path: &str) -> Result<(), Failure
 /// The paths are not known before the load. One that is an input or another output fails the
 /// command, and its content goes to a file beside it.
 fn write_custom_summary(entries: &[(String, Vec<u8>)], job: JobId) -> Result<(), Failure> {
-    let mut claims = Vec::new();
+    // The files stay claimed, so that a later script of a suite cannot replace them.
+    static CLAIMS: Mutex<Vec<OutputFile>> = Mutex::new(Vec::new());
+
     let mut refusals = Vec::new();
     for (destination, bytes) in entries {
         match destination.as_str() {
@@ -122,19 +125,21 @@ fn write_custom_summary(entries: &[(String, Vec<u8>)], job: JobId) -> Result<(),
             "stderr" => drop(std::io::stderr().write_all(bytes)),
             name => {
                 let path = Path::new(name);
-                let file = match OutputFile::claim(path, &format!("`{name}` of handleSummary()")) {
-                    Ok(file) => file,
-                    Err(refusal) => {
-                        let beside = OutputFile::beside(path, &job.to_string())?;
-                        refusals.push(format!(
-                            "{refusal}; for now, it is in {}",
-                            beside.path().display()
-                        ));
-                        beside
-                    }
-                };
+                let file =
+                    match OutputFile::claim(path, &format!("`{name}` of handleSummary() in {job}"))
+                    {
+                        Ok(file) => file,
+                        Err(refusal) => {
+                            let beside = OutputFile::beside(path, &job.to_string())?;
+                            refusals.push(format!(
+                                "{refusal}; for now, it is in {}",
+                                beside.path().display()
+                            ));
+                            beside
+                        }
+                    };
                 write(&file, bytes).unwrap_or_else(log_failure);
-                claims.push(file);
+                CLAIMS.lock().unwrap_or_else(PoisonError::into_inner).push(file);
             }
         }
     }

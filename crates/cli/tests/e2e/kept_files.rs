@@ -72,6 +72,7 @@ workflows:
     for (name, content) in inputs {
         world.write(name, content);
     }
+    std::fs::create_dir_all(world.path("state/hyperscale")).unwrap();
     std::fs::hard_link(world.path("users.csv"), world.path("linked.csv")).unwrap();
 
     for line in [
@@ -85,7 +86,7 @@ workflows:
         "run test.yaml --out json=new --out html=./new",
         "run other.yaml test.yaml --out json=users.csv",
         "submit test.yaml --gate 127.0.0.1:1 --out csv=users.csv",
-        "capacity test.yaml --out csv=users.csv",
+        "capacity test.yaml --max-rate 10/s --out csv=users.csv",
         "run urls.txt --out markdown=urls.txt",
         "run script.js --summary-export body.json",
         "run script.js --console-output lib.js",
@@ -94,6 +95,7 @@ workflows:
         "k6 run script.js --log-output file=lib.js",
         "k6 run script.js --log-output file=script.js",
         "k6 archive script.js -O lib.js",
+        "results last --out json=state/hyperscale/history.db",
         "results last --out json=new --out html=new",
     ] {
         let ended = world.run(line.split(' '));

@@ -11,6 +11,7 @@
 
 mod inputs;
 mod links;
+mod location;
 mod names;
 mod output;
 #[cfg(test)]
@@ -27,7 +28,8 @@ use std::path::Path;
 use tempfile::TempDir;
 
 pub use self::inputs::{is_input, note_input, open_input, read_input};
-pub use self::links::{follow_links, is_same_destination};
+pub use self::links::follow_links;
+pub use self::location::is_same_destination;
 pub use self::names::{check_name, check_names, to_valid_name};
 pub use self::output::{ClaimError, OutputFile, Readers, Replacement, recheck_claims};
 #[cfg(unix)]

@@ -12,13 +12,14 @@ use hyperscale_report::{Suite, csv, errors_csv, junit, markdown, stages_csv, ste
 use hyperscale_results::JobResult;
 use hyperscale_system::files::{
     OutputFile, Readers, check_device, check_directory_writable, check_names, check_not_in_use,
-    is_device, is_reader_gone,
+    is_device, is_reader_gone, note_input,
 };
 
 pub use self::parsing::{check_requests, parse, parse_for_test, with_kind};
 use crate::exit::{Exit, Failure};
 use crate::frontend::report;
 use crate::outputs::dashboard::{self, Page};
+use crate::outputs::history;
 
 /// One destination of `--out`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -239,6 +240,8 @@ pub(crate) enum RowOutput {
 /// Claims the files of outputs, and refuses one that is an input or another output. Call it once the
 /// test is compiled. `test` is what the command line names, or empty.
 pub fn claim(outs: Vec<Out>, test: &str) -> Result<Vec<Out>, Failure> {
+    history::database_path().into_iter().for_each(note_input);
+
     // A URL may contain a password.
     let of_test = if Path::new(test).is_file() { format!(" of {test}") } else { String::new() };
 

@@ -49,7 +49,7 @@ impl HistoryLocation<'_> {
 }
 
 /// The path of the local history, if the environment defines a base directory.
-fn database_path() -> Option<PathBuf> {
+pub(super) fn database_path() -> Option<PathBuf> {
     Some(state_directory()?.join("hyperscale").join("history.db"))
 }
 

@@ -3,17 +3,22 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
-use super::links::is_same_file;
+use super::is_device;
+use super::location::Location;
 
-/// Paths are kept instead of identities, because the system reuses the identity of a removed file.
-static INPUTS: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
+static INPUTS: Mutex<BTreeSet<Location>> = Mutex::new(BTreeSet::new());
 
 /// Protects a file that other code reads, such as a library or another process.
 pub fn note_input(path: impl AsRef<Path>) {
-    INPUTS.lock().unwrap_or_else(PoisonError::into_inner).insert(path.as_ref().to_owned());
+    // On Windows, any query about a pipe connects to it. On Unix, `/dev/stdin` may be a file.
+    if cfg!(windows) && is_device(path.as_ref()) {
+        return;
+    }
+    let location = Location::of(path.as_ref());
+    INPUTS.lock().unwrap_or_else(PoisonError::into_inner).insert(location);
 }
 
 /// Opens a file that a user has named, and protects it from outputs.
@@ -37,6 +42,8 @@ pub fn read_input(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
 /// Whether this process has read the file at `path`, under any of its names.
 #[must_use]
 pub fn is_input(path: &Path) -> bool {
-    let inputs = INPUTS.lock().unwrap_or_else(PoisonError::into_inner);
-    inputs.iter().any(|input| is_same_file(path, input))
+    Location::of_output(path).is_some_and(|location| {
+        let inputs = INPUTS.lock().unwrap_or_else(PoisonError::into_inner);
+        inputs.iter().any(|input| input.is_same_file(&location))
+    })
 }

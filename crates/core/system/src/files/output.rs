@@ -11,9 +11,10 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tempfile::TempPath;
 
+use super::location::Location;
 use super::{
     check_directory_writable, check_names, create_private, follow_links, is_device, is_input,
-    is_same_destination, platform, rename, restrict_to_owner,
+    platform, rename, restrict_to_owner,
 };
 
 static CLAIMS: Mutex<Vec<Weak<Claim>>> = Mutex::new(Vec::new());
@@ -29,6 +30,7 @@ pub struct OutputFile(Arc<Claim>);
 struct Claim {
     path: PathBuf,
     owner: String,
+    location: Option<Location>,
 }
 
 /// Why an output cannot have a path.
@@ -63,11 +65,15 @@ impl OutputFile {
     ///
     /// If this process has read the file, or another output has it.
     pub fn claim(path: &Path, owner: &str) -> Result<Self, ClaimError> {
-        let claim = Claim { path: path.to_owned(), owner: owner.to_owned() };
+        let claim = Claim {
+            path: path.to_owned(),
+            owner: owner.to_owned(),
+            location: Location::of_output(path),
+        };
         match Self::holder_of(path) {
             Some(holder) if holder.0.owner == owner => return Ok(holder),
             Some(holder) => {
-                let Claim { path, owner } = claim;
+                let Claim { path, owner, .. } = claim;
                 return Err(ClaimError::Taken { path, owner, other: holder.0.owner.clone() });
             }
             None => claim.refuse_input()?,
@@ -89,7 +95,11 @@ impl OutputFile {
     }
 
     fn holder_of(path: &Path) -> Option<Self> {
-        live_claims().into_iter().find(|claim| is_same_destination(&claim.path, path)).map(Self)
+        let wanted = Location::of_output(path)?;
+        let mut claims = live_claims().into_iter();
+        claims
+            .find(|claim| claim.location.as_ref().is_some_and(|held| held.is_same_file(&wanted)))
+            .map(Self)
     }
 
     /// Claims a file next to `path`, for a result that must not replace it. With the `label`
@@ -191,7 +201,7 @@ impl OutputFile {
 
 impl Claim {
     fn refuse_input(&self) -> Result<(), ClaimError> {
-        if !is_device(&self.path) && is_input(&self.path) {
+        if is_input(&self.path) {
             return Err(ClaimError::Input { path: self.path.clone(), owner: self.owner.clone() });
         }
         Ok(())
