@@ -491,6 +491,7 @@ fn requests_that_a_worker_may_not_send_are_missing_load() {
     let file = lab.write("denied", keys, "{ get: /a }", "thresholds: [ latency.p95 < 5s ]");
     let mut command = lab.world.command();
     command.args(["submit", file.as_str(), "--watch", "--gate", control.api.as_str()]);
+    command.env("HYPERSCALE_TOKEN", hyperscale_testkit::local_token(&control.api).unwrap());
 
     let report = lab.end(lab.start_command(&file, command));
 

@@ -35,8 +35,10 @@ fn a_test_with_includes_works_here_and_on_a_cluster_that_has_none_of_its_files()
 
     let suite = world.run("run tests --environment staging -c 1 -n 1 --no-thresholds".split(' '));
     let line = format!(
-        "submit tests/orders.yaml --environment staging -c 1 -n 1 --no-thresholds --watch --gate {}",
-        cluster.control.api
+        "submit tests/orders.yaml --environment staging -c 1 -n 1 --no-thresholds --watch --gate {} \
+         --api-token {}",
+        cluster.control.api,
+        hyperscale_testkit::local_token(&cluster.control.api).unwrap()
     );
     let submitted = world.run(line.split(' '));
 

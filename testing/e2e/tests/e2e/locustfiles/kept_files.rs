@@ -40,7 +40,7 @@ fn an_output_that_is_an_input_is_refused_and_an_earlier_report_is_not() {
         "--out csv=paths.txt",
         "--html report.html --out report.html",
     ] {
-        run(flags).refuses(104, &["would overwrite"]);
+        run(flags).refuses(2, &["would overwrite"]);
     }
     assert_eq!(target.paths(), [""; 0]);
     for (name, content) in inputs {
