@@ -197,7 +197,7 @@ workflows:
             (["json=DIR/a", "html=DIR/./a"], true),
             (["json=DIR/a", "html=DIR/A"], cfg!(windows)),
             (["jsonl=DIR/a", "sqlite=DIR/a"], true),
-            (["k6-json=DIR/a", "k6-json=DIR/./a"], true),
+            (["k6-csv=DIR/a", "k6-csv=fileName=DIR/a,timeFormat=rfc3339"], true),
             (["json=DIR/a", "html=DIR/b"], false),
             (["json=DIR/a", "json=DIR/./a"], false),
             (["json=/dev/null", "html=/dev/null"], false),
