@@ -179,7 +179,8 @@ pub(crate) fn withheld_remark(scope: Scope, origin: &Origin) -> String {
         )
     } else {
         format!(
-            "the step's own credentials were not sent on to {origin}; to allow that, move them to              `defaults`, and add it to `{CREDENTIAL_ORIGINS_KEY}`"
+            "the step's own credentials were not sent on to {origin}; to allow that, move them to \
+             `defaults`, and add it to `{CREDENTIAL_ORIGINS_KEY}`"
         )
     }
 }
