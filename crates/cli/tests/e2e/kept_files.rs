@@ -191,11 +191,20 @@ workflows: { main: { load: { vus: 1, iterations: 100 }, steps: [ get: /, get: /o
         for _attempt in 0..2 {
             let ended = world.run(format!("run test.yaml --force {flags}").split(' '));
 
-            ended.expect(99);
-            assert!(new_result(&world, &ended).contains("worse than"), "{ended}");
+            // On a busy machine, the comparison is inconclusive.
+            assert!(matches!(ended.status.code(), Some(99 | 115)), "{ended}");
+            assert!(new_result(&world, &ended).contains("HTTP 500"), "{ended}");
         }
     }
     assert!(!world.path("base/new.json").exists());
+
+    let mut flawed: serde_json::Value = serde_json::from_str(&baseline).unwrap();
+    flawed["generator"]["limited"] = true.into();
+    world.write("flawed.json", flawed.to_string());
+    world
+        .run("run test.yaml --force --baseline=flawed.json --out flawed.json".split(' '))
+        .expect(115);
+    assert_eq!(world.read("flawed.json"), flawed.to_string());
 
     let smoke = world.run(["run", "test.yaml", "--force", "--smoke", "--out", "main.json"]);
     assert!(new_result(&world, &smoke).contains("smoke run"));

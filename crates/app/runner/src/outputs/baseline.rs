@@ -138,12 +138,14 @@ impl Baseline {
         is_json && folders.any(|folder| is_same_destination(&folder.join(name), path))
     }
 
-    /// Whether a sound run is inconclusive only because no file of this baseline is sound.
+    /// Whether a sound run is inconclusive only because no file of this baseline is sound, and
+    /// shows no sign of a regression.
     pub(crate) fn is_only_obstacle_for(&self, run: &Summary) -> bool {
         let is_flawed =
             |file: &BaselineFile| Flaw::of(file.run.as_compared_run().summary()).is_some();
         run.is_inconclusive_by_baseline()
             && run.conclusion() == Conclusion::Inconclusive
+            && !run.comparison.as_ref().is_some_and(Comparison::is_alarming)
             && run.unjudged_failures.is_none()
             && Flaw::of(run).is_none()
             && self.files.iter().all(is_flawed)

@@ -1,7 +1,7 @@
 //! The token that a node creates for an address if its operator has defined none.
 //!
 //! Each start has a new token. A file that a killed node leaves behind is therefore worthless to
-//! whoever listens on the address next.
+//! the program that listens on the address next.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;

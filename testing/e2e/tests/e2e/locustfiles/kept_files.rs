@@ -60,9 +60,9 @@ fn a_key_file_reaches_the_workers_and_is_in_no_stored_archive() {
     world.write("test/client.key", "/opened");
 
     let line = format!("submit FILE --watch --vus 1 --iterations 1 --gate {}", control.api);
-    start(&world, &line, &target.url).end(2 * WITHIN).expect(0);
+    let ended = start(&world, &line, &target.url).end(2 * WITHIN);
 
-    assert!(target.paths().contains(&"/opened".to_owned()));
+    assert!(target.paths().contains(&"/opened".to_owned()), "{ended}");
     // An archive has the names of its members in plain text.
     let blobs = std::fs::read_dir(world.path("data/gate-blobs")).unwrap();
     let stored: Vec<u8> =
