@@ -90,7 +90,7 @@ fn a_file_gates_a_run_without_any_history() {
     slow.expect(99);
     assert!(first_line(&slow).contains("worse than main.json: p50 of main/pay rose"), "{slow}");
     assert!(text(&world, "junit.xml").contains("<failure type=\"threshold\" message=\"worse than"));
-    assert_eq!(read_json(&world.path("main.json"))["totals"]["requests"], 10, "the new run");
+    assert_eq!(read_json(&world.path("main.json"))["totals"]["requests"], 60, "the baseline");
 }
 
 #[test]
