@@ -3,12 +3,12 @@
 //! All tests are compiled before the first one runs. A test can read a file that the `save` steps
 //! of an earlier test write. Such a test is compiled again when its turn comes.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use hyperscale_plan::Plan;
 use hyperscale_report::{SkippedTest, Suite, SuiteTest};
 use hyperscale_results::JobResult;
-use hyperscale_system::files::{is_input, note_input, recheck_claims};
+use hyperscale_system::files::{is_input, is_same_destination, note_input, recheck_claims};
 
 use crate::compiled_test::Test;
 use crate::ending::RunOutcome;
@@ -17,6 +17,7 @@ use crate::exit_rules::{ExitRules, exit_of};
 use crate::frontend::{ViewOptions, print, report, say};
 use crate::outputs::baseline::Baseline;
 use crate::outputs::files::{self, Out, SUITE_KINDS};
+use crate::outputs::keeping::replaces_rows;
 use crate::outputs::row_paths;
 use crate::signals::Signals;
 
@@ -125,6 +126,7 @@ pub async fn run(mut input: SuiteInput<'_>, location: impl SuiteLocation) -> Res
         suite: Suite { tests: Vec::new(), skipped },
         exits: Vec::new(),
         earlier_outs: Vec::new(),
+        outdated_rows: Vec::new(),
     };
     runner.run_all(members).await;
     runner.finish(&suite_outs)
@@ -143,6 +145,8 @@ struct SuiteRunner<'a, L> {
     exits: Vec<Exit>,
     /// The outputs of the tests so far, whose files later tests must not claim.
     earlier_outs: Vec<Out>,
+    /// The files that still have the rows of an earlier run, because their tests have failed.
+    outdated_rows: Vec<PathBuf>,
 }
 
 impl<L: SuiteLocation> SuiteRunner<'_, L> {
@@ -174,7 +178,9 @@ impl<L: SuiteLocation> SuiteRunner<'_, L> {
         let (test, outs) = match member {
             Member { test: Some(test), outs: Some(outs), .. } => (test, outs),
             Member { ref file, .. } => {
-                prepare((input.load_test)(file)?, &self.location, file, &self.out_flags)?
+                let test = (input.load_test)(file)?;
+                self.refuse_outdated_rows(&test, file)?;
+                prepare(test, &self.location, file, &self.out_flags)?
             }
         };
         self.earlier_outs.extend_from_slice(&outs);
@@ -182,8 +188,29 @@ impl<L: SuiteLocation> SuiteRunner<'_, L> {
         let baseline = (input.baseline_of)(&test.compiled.plan)?;
 
         let view = ViewOptions { is_stdout_taken: self.is_stdout_taken, ..input.viewing };
+        let mut old_rows = outs.clone();
+        old_rows.retain(|out| out.is_saved_file() && out.path().exists());
         let next = NextTest { test, outs, baseline, view };
-        self.location.run_test(next, &mut self.signals, ended).await
+        let outcome = self.location.run_test(next, &mut self.signals, ended).await;
+
+        old_rows
+            .retain(|out| !ended.result.as_ref().is_some_and(|result| replaces_rows(out, result)));
+        self.outdated_rows.extend(old_rows.iter().map(|out| out.path().to_owned()));
+        outcome
+    }
+
+    /// Refuses a test that would read the rows of an earlier run in place of those of this suite.
+    fn refuse_outdated_rows(&self, test: &Test, file: &str) -> Result<(), Failure> {
+        let folder = Path::new(file).parent().unwrap_or(Path::new(""));
+        let is_outdated = |name: &&String| {
+            self.outdated_rows.iter().any(|path| is_same_destination(path, &folder.join(name)))
+        };
+        test.compiled.files.keys().find(is_outdated).map_or(Ok(()), |name| {
+            Err(Failure::invalid(format!(
+                "not run, because {name} still has the rows of an earlier run; the test that saves \
+                 them did not replace the file"
+            )))
+        })
     }
 
     /// Adds a test to the summary, with an error message unless its result explains its exit code.

@@ -66,6 +66,34 @@ workflows:
 }
 
 #[test]
+fn a_later_test_of_a_suite_does_not_read_the_rows_of_an_earlier_run() {
+    let world = World::new();
+    let target = world.target();
+    let create = "
+workflows:
+  create:
+    load: once
+    steps: [ { set: { id: 2 } }, { save: { file: ids.csv, values: id } }, { fail: on purpose } ]
+";
+    let delete = "
+data:
+  ids: { csv: ids.csv }
+workflows:
+  delete:
+    load: once
+    steps: [ { delete: 'URL${ids.id}' } ]
+";
+    world.write("ids.csv", "id\n1\n");
+    world.write("create.yaml", create);
+    world.write("delete.yaml", delete.replace("URL", &target.url("/")));
+
+    let ended = world.run(["run", "create.yaml", "delete.yaml", "--cores=1"]);
+
+    ended.refuses(99, &["ids.csv still has the rows of an earlier run"]);
+    assert_eq!((world.read("ids.csv").as_str(), target.counted().requests), ("id\n1\n", 0));
+}
+
+#[test]
 fn two_workers_send_each_row_and_each_failed_request_once() {
     let world = World::new();
     let target = world.target();

@@ -91,6 +91,11 @@ fn defect_for(out: &Out, result: &JobResult, baseline: Option<&Baseline>) -> Opt
     }
 }
 
+/// Whether a result replaces an existing file of saved rows.
+pub(crate) fn replaces_rows(out: &Out, result: &JobResult) -> bool {
+    matches!(out.rows(), Some(RowOutput::Values(file)) if defect_of_rows(file, result).is_none())
+}
+
 fn defect_of_rows(file: &SavedFile, result: &JobResult) -> Option<Defect> {
     let destination = RowDestination::Values(file.name.clone());
     let batches = || result.saved_rows.iter().filter(|batch| batch.destination == destination);
