@@ -222,7 +222,9 @@ async fn send_with_redirects(
         // `net.kept` is the VU's buffer for the last response. The result is the next request, an
         // error for an invalid location, or `None` if no redirect is followed.
         let redirect = match &result {
-            Ok(received) if redirects_left > 0 => ready.redirected(received.status, &vu.net.kept),
+            Ok(received) if redirects_left > 0 => {
+                ready.redirected_for_vu(received.status, &vu.net.kept, &host.run.work.secrets)
+            }
             Ok(_) | Err(_) => None,
         };
 

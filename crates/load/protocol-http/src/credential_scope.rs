@@ -2,11 +2,12 @@
 //! forms, page resources, and the protocols on top of HTTP.
 //!
 //! The rule needs the [`Scope`] of each part of a request. The compiler of a test file knows where a
-//! value comes from, and lists the [`PrivateParts`] of each step. Nothing is known of the headers of
-//! a script, so all but the [standard ones](is_public_header) count as credentials.
+//! value comes from, and lists the [`PrivateParts`] of each step. Those of a script's request are
+//! found when it is redirected. Where nothing is known of the headers, all but the
+//! [standard ones](is_public_header) count as credentials.
 
 use hyperscale_net::Origin;
-use hyperscale_plan::OriginPattern;
+use hyperscale_plan::{OriginPattern, Secrets};
 use serde::{Deserialize, Serialize};
 use url::Url;
 
@@ -86,6 +87,14 @@ pub struct PrivateParts {
 }
 
 impl PrivateParts {
+    /// Finds the headers of a script that have a value from outside, or the name of a credential.
+    pub(crate) fn of_script(headers: &[(String, String)], secrets: &Secrets) -> Self {
+        let private = headers
+            .iter()
+            .filter(|(name, value)| is_credential_header(name) || secrets.mask(value) != *value);
+        Self { own_headers: private.map(|(name, _)| name.clone()).collect(), ..Self::default() }
+    }
+
     /// Whether the step inherits any credential.
     #[must_use]
     pub const fn has_defaults(&self) -> bool {

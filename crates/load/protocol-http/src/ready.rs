@@ -5,6 +5,7 @@ use std::rc::Rc;
 use hyperscale_expr::{EvalError, Scope};
 use hyperscale_model::Outcome;
 use hyperscale_net::Failure;
+use hyperscale_plan::Secrets;
 use hyperscale_protocol::{Answer, AnyCall, Context, KeptResponse, without_passwords};
 
 use crate::client::{Protocols, Sessions};
@@ -65,6 +66,29 @@ impl PreparedCall {
         status: u16,
         response: &KeptResponse,
     ) -> Option<Result<Self, RequestError>> {
+        self.follow_redirect(status, response, None)
+    }
+
+    /// Like [`Self::redirected`], for a VU of a script. Its `secrets` show which headers have private
+    /// values, so another origin can get the others, as in k6.
+    ///
+    /// # Errors
+    /// If the location is not an HTTP URL.
+    pub fn redirected_for_vu(
+        &self,
+        status: u16,
+        response: &KeptResponse,
+        secrets: &Secrets,
+    ) -> Option<Result<Self, RequestError>> {
+        self.follow_redirect(status, response, Some(secrets))
+    }
+
+    fn follow_redirect(
+        &self,
+        status: u16,
+        response: &KeptResponse,
+        secrets: Option<&Secrets>,
+    ) -> Option<Result<Self, RequestError>> {
         let Self::Http(request) = self else { return None };
         if !Redirect::is_status(status) {
             return None;
@@ -72,7 +96,7 @@ impl PreparedCall {
         let location = values(&response.head, "location").find_map(Redirect::location)?;
 
         // A script has no default credentials, and so no origins that it trusts with them.
-        let next = request.redirected(status, &location, &[]);
+        let next = request.redirected(status, &location, &[], secrets);
         Some(next.map(|next| Self::Http(next.with_referer(request))))
     }
 

@@ -87,20 +87,6 @@ fn transcript(case: &Case, log: &[RecordedRequest], read: Option<&clients::Read>
     transcript
 }
 
-/// Removes from curl's requests the headers that a script does not send on to another origin.
-fn as_from_script(case: &Case, log: &[RecordedRequest]) -> Vec<RecordedRequest> {
-    let is_of_case =
-        |request: &&RecordedRequest| request.target.contains(&format!("/c{}/", case.number));
-    let mut log: Vec<RecordedRequest> = log.iter().filter(is_of_case).cloned().collect();
-    for hop in case.hops_after_leaving_origin() {
-        let prefix = format!("/c{}/h{hop}/", case.number);
-        for request in log.iter_mut().filter(|request| request.target.contains(&prefix)) {
-            request.headers.retain(|(name, _)| case.headers.iter().all(|(own, _)| own != name));
-        }
-    }
-    log
-}
-
 fn number(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |text| text.parse().unwrap())
 }
@@ -118,28 +104,23 @@ fn steps_and_scripts_send_and_read_what_curl_does() {
         let numbers = batch * BATCH..count.min((batch + 1) * BATCH);
         let cases: Vec<Case> = numbers.map(|number| Case::new(seed, number)).collect();
         let server = Server::start(cases::responder(cases.clone()));
-        let [(curl_read, curl_log), of_step, of_script] =
-            [Client::Curl, Client::Step, Client::Script]
-                .map(|client| client.run(&world, &server, via, &cases));
-        requests += curl_log.len() + of_step.1.len() + of_script.1.len();
-
-        for case in &cases {
-            let read = curl_read.get(&case.number);
-            let of_curl = transcript(case, &curl_log, read);
-            assert_eq!(read.is_none(), case.must_fail(), "curl: {case:?}\n{of_curl:#?}");
-            failures += usize::from(read.is_none());
-
-            let for_script = transcript(case, &as_from_script(case, &curl_log), read);
-            for (client, (read, log), expected) in
-                [(Client::Step, &of_step, of_curl), (Client::Script, &of_script, for_script)]
+        let mut transcripts = [Client::Curl, Client::Step, Client::Script].map(|client| {
+            let (read, log) = client.run(&world, &server, via, &cases);
+            requests += log.len();
+            let transcript = |case: &Case| transcript(case, &log, read.get(&case.number));
+            (client, cases.iter().map(transcript).collect::<Vec<_>>())
+        });
+        let ((_, expected), ours) = transcripts.split_first_mut().unwrap();
+        for (at, case) in cases.iter().enumerate() {
+            let has_failed = expected[at].last().unwrap() == "None";
+            assert_eq!(has_failed, case.must_fail(), "curl: {case:?}\n{:#?}", expected[at]);
+            failures += usize::from(has_failed);
+            for (client, transcripts) in
+                ours.iter().filter(|(_, transcripts)| transcripts[at] != expected[at])
             {
-                let ours = transcript(case, log, read.get(&case.number));
-                if ours != expected {
-                    let (ours, theirs) = (ours.join("\n"), expected.join("\n"));
-                    differences.push(format!(
-                        "{client:?} via {via:?}: {case:?}\n{ours}\ncurl:\n{theirs}\n"
-                    ));
-                }
+                let (ours, theirs) = (transcripts[at].join("\n"), expected[at].join("\n"));
+                differences
+                    .push(format!("{client:?} via {via:?}: {case:?}\n{ours}\ncurl:\n{theirs}\n"));
             }
         }
     }

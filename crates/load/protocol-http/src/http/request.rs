@@ -13,7 +13,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use hyperscale_net::{Origin, aws, clock};
-use hyperscale_plan::OriginPattern;
+use hyperscale_plan::{OriginPattern, Secrets};
 use hyperscale_protocol::sse::EventLimit;
 use url::Url;
 
@@ -191,7 +191,7 @@ impl PreparedRequest {
     }
 
     /// The request that follows a redirect. `trusted` are the origins of the test's default
-    /// credentials.
+    /// credentials, and `of_script` are the secrets of the script whose VU has sent this request.
     ///
     /// # Errors
     /// If the location is not an HTTP URL.
@@ -200,6 +200,7 @@ impl PreparedRequest {
         status: u16,
         location: &str,
         trusted: &[OriginPattern],
+        of_script: Option<&Secrets>,
     ) -> Result<Self, RequestError> {
         let mut redirect = Redirect::new(&self.method, &self.url, status, location)?;
         // A step can imitate JMeter, Postman, or curl, which differ from browsers in when they
@@ -220,8 +221,14 @@ impl PreparedRequest {
             next.body = Payload::default();
         }
 
-        let provenance = self.provenance();
         let destination = redirect.destination(trusted);
+        let script_parts = of_script
+            .filter(|_| destination.is_diverted)
+            .map(|secrets| PrivateParts::of_script(&self.headers, secrets));
+        let provenance = match &script_parts {
+            Some(parts) => Provenance::Step(Some(parts)),
+            None => self.provenance(),
+        };
         next.headers.retain(|(name, _)| redirect.keeps_header_of(provenance, name, trusted));
         if !may_send(provenance.scope_of_header("cookie"), destination) {
             next.replaced_cookies = Box::default();

@@ -303,7 +303,7 @@ async fn follow_up(
 
             let location = response.location().unwrap_or_default();
             prepared =
-                prepared.redirected(response.status, location, trusted).map_err(|error| {
+                prepared.redirected(response.status, location, trusted, None).map_err(|error| {
                     Failure::new(Outcome::Protocol, format!("invalid redirect: {error}"))
                 })?;
             has_tried_challenge = false;

@@ -156,12 +156,6 @@ fn cookie(random: &mut SplitMix, number: u64) -> String {
 }
 
 impl Case {
-    /// The numbers of the requests from the first redirect to another origin on.
-    pub(super) fn hops_after_leaving_origin(&self) -> impl Iterator<Item = usize> {
-        let hops = (1..).zip(&self.redirects);
-        hops.skip_while(|(_, redirect)| redirect.host != Some(HOSTS[1])).map(|(hop, _)| hop)
-    }
-
     pub(super) fn new(seed: u64, number: u64) -> Self {
         let random = &mut SplitMix::new(SplitMix::new(seed).next_u64() ^ number);
         let values = [&WORDS[..], &FIELDS[..]].concat();

@@ -106,7 +106,7 @@ fn a_list_of_urls_sends_credentials_to_one_origin() {
 }
 
 #[test]
-fn the_headers_of_a_script_follow_only_redirects_within_their_origin() {
+fn the_credentials_of_a_script_follow_only_redirects_within_their_origin() {
     let world = world_with_token();
     let (api, other) = (site(), site());
     let url = format!("{}/redirect?/redirect?{}/", api.url(), other.url());
@@ -114,7 +114,7 @@ fn the_headers_of_a_script_follow_only_redirects_within_their_origin() {
         "test.js",
         format!(
             "import http from 'k6/http';
-             export default () => {{ http.get('{url}', {{ headers: {{ 'X-Anything': __ENV.TOKEN }} }}); }};"
+             export default () => {{ http.get('{url}', {{ headers: {{ 'X-Anything': __ENV.TOKEN, 'X-Api-Key': 'a', 'X-Team': 'b' }} }}); }};"
         ),
     );
 
@@ -122,6 +122,8 @@ fn the_headers_of_a_script_follow_only_redirects_within_their_origin() {
 
     assert_eq!(header_values(&api, "x-anything").iter().flatten().count(), 2);
     assert_eq!(header_values(&other, "x-anything"), [None]);
+    assert_eq!(header_values(&other, "x-api-key"), [None]);
+    assert_eq!(header_values(&other, "x-team"), [Some("b".to_owned())]);
 }
 
 #[test]

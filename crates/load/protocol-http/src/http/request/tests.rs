@@ -59,7 +59,7 @@ fn a_redirect_keeps_default_credentials_for_trusted_origins_and_own_ones_for_the
         ("http://listed.example/", "x-one x-public authorization", Some(Scope::Request)),
         ("https://listed.example/", "x-public", Some(Scope::Test)),
     ] {
-        let next = request.redirected(302, location, &trusted).unwrap();
+        let next = request.redirected(302, location, &trusted, None).unwrap();
 
         let names: Vec<&str> = next.headers.iter().map(|(name, _)| name.as_str()).collect();
         assert_eq!((names.join(" ").as_str(), next.withheld), (expected, withheld), "{location}");
@@ -76,7 +76,7 @@ fn a_large_constant_body_is_never_copied() {
 
     let (first, second) = (made(&call).unwrap(), made(&call).unwrap());
 
-    let redirected = second.redirected(307, "/b", &[]).unwrap();
+    let redirected = second.redirected(307, "/b", &[], None).unwrap();
     let in_http2 = first.http2_with(None, Some(b"a=1"), None);
     let place = first.deferred_body().parts[0].as_ptr();
     assert_eq!(
