@@ -122,6 +122,7 @@ mod tests {
             "data.lines",
             "defaults.pause",
             "defaults.send_credentials_to",
+            "env.public",
             "function.escape",
             "function.merge",
             "function.pad_left",

@@ -729,6 +729,7 @@ async fn sec_02_each_operation_requires_its_role() {
         ("list_history", [false, true, true, true]),
         ("compare_runs", [false, true, true, true]),
         ("set_baseline", [false, false, true, true]),
+        ("delete_run", [false, false, true, true]),
         ("add_note", [false, false, true, true]),
         ("add_verdict", [false, false, true, true]),
         ("list_tests", [false, true, true, true]),

@@ -338,7 +338,6 @@ fn page() -> String {
 fn flags_of_our_own_are_not_among_those_of_scripts() {
     let of_scripts = [
         "like_k6",
-        "not_secret",
         "no_setup",
         "no_teardown",
         "summary_mode",

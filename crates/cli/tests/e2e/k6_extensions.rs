@@ -81,7 +81,10 @@ fn dotenv_files_are_loaded_only_on_request() {
     world.write(".env.local", "B=local");
     world.write(".env.test", "A=test");
     let script = "export default () => console.log(`<${__ENV.A} ${__ENV.B} ${__ENV.C}>`)";
-    let logged = |environment: &[(&str, &str)]| run(&world, &["k6", "run"], environment).stderr;
+    let logged = |environment: &[(&str, &str)]| {
+        let words = ["k6", "run", "--not-secret=A", "--not-secret=B", "--not-secret=C"];
+        run(&world, &words, environment).stderr
+    };
 
     world.write("test.js", script);
     let unasked = logged(&[]);

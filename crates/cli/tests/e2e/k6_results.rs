@@ -61,7 +61,7 @@ fn hosts_replace_addresses_and_a_number_is_not_masked() {
     let [to, from] = [&target, &replaced].map(|it| it.url.trim_start_matches("http://"));
     let script = format!(
         "export const options = {{ hosts: {{ '{from}': '{to}' }} }};
-         export default () => check(http.get('http://{from}/x'), {{ 'status is 200': true }})"
+         export default () => check(http.get('http://{from}/x'), {{ [`status is ${{__ENV.MAX_TOKENS}}`]: true }})"
     );
 
     let ended = run(&world, &script, &["-e", "MAX_TOKENS=200", "--summary-mode=compact"]);

@@ -103,7 +103,7 @@ pub(crate) fn distinctive_parts(value: &str) -> impl Iterator<Item = &str> {
 /// A URL, divided into the origin and the parts that may be private.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct UrlParts<'a> {
-    /// What stands before the `@`, if anything.
+    /// The user and the password, without their `@`.
     pub(crate) user_info: &'a str,
     /// The host and the port.
     pub(crate) host: &'a str,

@@ -18,7 +18,7 @@ const RUNTIME_PREFIXES: [&str; 12] = [
     "TZ",
 ];
 
-/// The variables that a test asks for, whether or not they are set.
+/// The variables that a test asks for, even if they are not set.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct VariableUse {
     /// The names that are written in the test.

@@ -663,7 +663,7 @@ pub(super) mod tests {
                 assert_eq!(
                     error,
                     "no common protocol version: the other node runs an earlier release, which \
-                     supports version 3, and this node supports version 4; stop all nodes and \
+                     supports version 3, and this node supports version 5; stop all nodes and \
                      upgrade them together (see docs/clusters/maintenance.md)",
                     "{dialer} dials {acceptor}, and the {role} is new"
                 );

@@ -10,7 +10,7 @@ use hyperscale_plan::blanks;
 use hyperscale_plan::credentials::{Redactor, Syntax, mask_labeled};
 use hyperscale_plan::expr::quote;
 
-use crate::diagnostics::Span;
+use crate::diagnostics::{Span, saturating_u32};
 use crate::yaml::{self, Kind, Node, Scalar};
 
 /// Keys whose values belong to the key above them, as in `PASSWORD: { default: … }`.
@@ -44,9 +44,12 @@ impl<'a> SourceMasker<'a> {
         // An alias repeats the nodes of its anchor, perhaps under another key.
         let mut replacements: BTreeMap<Span, Option<String>> = BTreeMap::new();
         for Field { key, span, scalar } in scalars {
+            let is_credential = self.credentials.contains(&span);
+            let span =
+                if is_block_content(scalar, span, text) { span } else { exact_span(span, text) };
             let replacement = replacements.entry(span).or_default();
             if replacement.is_none() {
-                *replacement = self.replacement(key, span, scalar, text);
+                *replacement = self.replacement(Field { key, span, scalar }, is_credential, text);
             }
         }
 
@@ -62,16 +65,11 @@ impl<'a> SourceMasker<'a> {
     }
 
     /// Returns the new source text of a scalar, if it has a credential.
-    fn replacement(
-        &mut self,
-        key: &str,
-        span: Span,
-        scalar: &Scalar,
-        text: &str,
-    ) -> Option<String> {
+    fn replacement(&mut self, field: Field<'_>, is_credential: bool, text: &str) -> Option<String> {
+        let Field { key, span, scalar } = field;
         let value: &str = &scalar.text;
         let mut found = self.redactor.find_in_test(key, value);
-        if self.credentials.contains(&span) && (key != "url" || found.is_empty()) {
+        if is_credential && (key != "url" || found.is_empty()) {
             found = vec![Range { start: 0, end: value.len() }];
         }
         found.retain(|range| !range.is_empty() && !blanks::occur_in(&value[range.clone()]));
@@ -96,7 +94,7 @@ impl<'a> SourceMasker<'a> {
         if scalar.is_plain && written == value {
             return Some(masked);
         }
-        if scalar.is_block {
+        if is_block_content(scalar, span, text) {
             let before = &text[..span.start as usize];
             let indent = &before[before.rfind('\n').map_or(0, |at| at + 1)..];
             // In a folded block, a line break of the value is written as an empty line.
@@ -135,6 +133,7 @@ impl<'a> SourceMasker<'a> {
 }
 
 /// A scalar, with the key under which it is sent. That is empty for a key itself.
+#[derive(Clone, Copy)]
 struct Field<'n> {
     key: &'n str,
     span: Span,
@@ -164,6 +163,41 @@ fn collect_scalars<'n>(node: &'n Node, key: &'n str, fields: &mut Vec<Field<'n>>
     }
 }
 
+/// Whether a span has only the lines of a block. After an anchor, it includes the `|` or `>`.
+fn is_block_content(scalar: &Scalar, span: Span, text: &str) -> bool {
+    let written = text.get(range_of(span)).unwrap_or_default();
+    scalar.is_block && written.split_whitespace().next() == scalar.text.split_whitespace().next()
+}
+
+/// The parser's span of a scalar can begin with an anchor, and go on after the closing quote.
+fn exact_span(span: Span, text: &str) -> Span {
+    let mut written = text.get(range_of(span)).unwrap_or_default();
+    let mut start = span.start as usize;
+    if written.starts_with('&') {
+        let value = written.trim_start_matches(|c: char| !c.is_whitespace()).trim_start();
+        start += written.len() - value.len();
+        written = value;
+    }
+
+    let length = quoted_length(written).unwrap_or(written.len());
+    Span { start: saturating_u32(start), end: saturating_u32(start + length), ..span }
+}
+
+/// The length of the quoted scalar with which a text begins, including its quotes.
+fn quoted_length(text: &str) -> Option<usize> {
+    let quote = text.bytes().next().filter(|byte| b"\"'".contains(byte))?;
+    let mut bytes = text.bytes().enumerate().skip(1).peekable();
+    while let Some((at, byte)) = bytes.next() {
+        let is_doubled = byte == b'\'' && bytes.peek().is_some_and(|(_, next)| *next == b'\'');
+        if (quote == b'"' && byte == b'\\') || (quote == b'\'' && is_doubled) {
+            bytes.next();
+        } else if byte == quote {
+            return Some(at + 1);
+        }
+    }
+    None
+}
+
 const fn range_of(span: Span) -> Range<usize> {
     span.start as usize..span.end as usize
 }
@@ -185,6 +219,7 @@ mod tests {
             "password: 'it''s-me-22' # *** Checkout ***\ntext: '***bold***'\n",
             "a: { password: \"it\\u0027s-me-22\", b: é }\n",
             "password: &shared me-22 \nother: *shared\npin: 1234\n",
+            "text: &body |\n  \"password\": \"me-22\"\nnext: 1\n",
             "env: { PASSWORD: { default: me-22 } }\n",
             "text: |\n  {\n    \"password\": \"me-22\"\n  }\n\nnext: 1\n",
             "- text: >-\n    user=ann\n    password=me-22\n\n    end\n",
