@@ -9,6 +9,8 @@ mod tests;
 
 use std::collections::BTreeSet;
 
+use serde_json::Value;
+
 use self::settings::{LoadNumbers, is_descriptive_header, is_setting_override};
 use crate::credentials::{Redactor, Syntax, is_secret, mask_labeled, words};
 use crate::invocation::Argument;
@@ -90,9 +92,7 @@ impl ArgumentRecorder {
             "--env" if label.is_empty() => false,
             "--env" => self.keep_if_private(path, rest),
             "--header" => !is_descriptive_header(key) && self.keep_if_private(key, rest),
-            "--set" | "--against" => {
-                !is_setting_override(path, rest) && self.keep_if_private(key, &unquoted(rest))
-            }
+            "--set" | "--against" => self.keep_override_if_private(path, rest),
             // A URL and its body are the test itself, but the shell may have put a key into them.
             "--body" if !value.starts_with('@') && self.keep_distinctive_values(value) => {
                 return self.hidden(name, "", name);
@@ -160,18 +160,31 @@ impl ArgumentRecorder {
         true
     }
 
+    /// Like [`Self::keep_if_private`], for `--set PATH=VALUE`. Each member of a mapping counts alone.
+    fn keep_override_if_private(&mut self, path: &str, value: &str) -> bool {
+        if is_setting_override(path, value) {
+            return false;
+        }
+        let Ok(Value::Object(members)) = serde_json::from_slice(value.as_bytes()) else {
+            let key = path.rsplit('.').next().unwrap_or_default();
+            return self.keep_if_private(key, &unquoted(value));
+        };
+
+        let mut is_private = false;
+        for (key, member) in members {
+            is_private |=
+                self.keep_override_if_private(&format!("{path}.{key}"), &member.to_string());
+        }
+        is_private
+    }
+
     /// Returns whether a query or a body has values that may be credentials, and if so, hides them.
     fn keep_distinctive_values(&mut self, text: &str) -> bool {
-        let is_name = |part: &str| {
-            let after = text.split_once(part).map_or("", |(_, after)| after);
-            after.starts_with("\":")
-                || (after.starts_with('=') && !after[1..].trim_start_matches('=').is_empty())
-        };
         let is_expression =
             |part: &str| text.contains(&format!("${{{part}")) || part.ends_with(')');
 
         let values: Vec<&str> =
-            distinctive_parts(text).filter(|part| !is_name(part) && !is_expression(part)).collect();
+            distinctive_parts(text).filter(|part| !is_expression(part)).collect();
         self.secrets.add_private(values.iter().copied());
         !values.is_empty()
     }

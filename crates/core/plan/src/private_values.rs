@@ -91,13 +91,21 @@ pub(crate) fn is_distinctive(value: &str) -> bool {
 }
 
 /// Returns the parts of a value that may reappear alone, such as the token of `Bearer TOKEN`, an
-/// item of a list, or a segment of a URL's path.
+/// item of a list, or a segment of a URL's path. The names of fields are left out.
 pub(crate) fn distinctive_parts(value: &str) -> impl Iterator<Item = &str> {
     let is_separator = |c: char| c.is_whitespace() || "/?&=:@,;#\"'{}[]".contains(c);
     let is_capitalized_word =
         |part: &str| part.len() < 9 && part.bytes().skip(1).all(|byte| byte.is_ascii_lowercase());
-    let parts = value.split(is_separator);
-    parts.filter(move |part| is_distinctive(part) && !is_capitalized_word(part)).take(PARTS_MAX)
+    // Base64 ends with `=` too, but no value follows that.
+    let is_name = move |part: &str| {
+        let after = &value[part.as_ptr().addr() - value.as_ptr().addr() + part.len()..];
+        let is_assigned =
+            after.strip_prefix('=').is_some_and(|rest| rest.starts_with(|c| !is_separator(c)));
+        is_assigned || after.starts_with("\":") || after.starts_with(": ")
+    };
+
+    let parts = value.split(is_separator).filter(|part| is_distinctive(part));
+    parts.filter(move |part| !is_capitalized_word(part) && !is_name(part)).take(PARTS_MAX)
 }
 
 /// A URL, divided into the origin and the parts that may be private.

@@ -164,14 +164,14 @@ pub(crate) fn export_counts(path: &Path) -> BTreeMap<String, String> {
 fn run(world: &World, script: &Path, with_k6: bool) -> (Outcome, Ended) {
     let server = RecordingServer::start();
     let export = if with_k6 { "k6.json" } else { "own.json" };
-    let target = format!("TARGET={}", server.url);
     let mut command = if with_k6 { world.of("k6") } else { world.command() };
+    command.env("TARGET", &server.url);
     // Some scripts test behavior that only `hyperscale k6` shares with k6.
     let is_strict = std::fs::read_to_string(script).unwrap().contains("`hyperscale k6`");
     command.args((is_strict && !with_k6).then_some("k6"));
     // Otherwise k6 looks for extensions in every `require()`, also in those that never run.
     command.envs(with_k6.then_some(("K6_AUTO_EXTENSION_RESOLUTION", "false")));
-    command.args(["run", "--quiet", "--summary-export", export, "-e", &target]).arg(script);
+    command.args(["run", "--quiet", "--summary-export", export]).arg(script);
     let ended = Process::start(&mut command).end(WITHIN);
     let export_counts = export_counts(&world.path(export));
     (Outcome { exit: ended.status.code(), requests: server.sorted(), export_counts }, ended)

@@ -131,8 +131,12 @@ fn a_run_that_has_compared_no_step_with_the_old_build_does_not_pass() {
     let (old, new) = (build("older", 0), build("newer", 0));
     let large = MockServer::http(|_| Response::ok().body("x".repeat(5_000)));
     world.write("s.js", SCRIPT);
+    // This script reads `OLD`, but still sends everything to `BASE`.
+    world.write("idle.js", format!("{SCRIPT}\nconst unused = __ENV.OLD;"));
+    let misspelled = format!("run s.js -e BASE={} --against BSAE={}", new.url(), old.url());
+    world.run(misspelled.split(' ')).refuses(104, &["BSAE: the test does not read this variable"]);
     let cases = [
-        (format!("s.js -e BASE={} --against BSAE={}", new.url(), old.url()), "instead of"),
+        (format!("idle.js -e BASE={} --against OLD={}", new.url(), old.url()), "instead of"),
         (
             format!("{}/work -n 60 --against {} --accept steps", large.url(), old.url()),
             "no latency is left to compare",

@@ -152,3 +152,19 @@ fn a_flag_is_private_if_it_has_data_for_the_target() {
         }
     }
 }
+
+#[test]
+fn a_mapping_hides_only_its_private_values() {
+    let headers = "content-type: application/json, x-team: blue-kettle";
+    for mapping in [
+        r#"{"content-type":"application/json","x-team":"blue-kettle"}"#,
+        "{ content-type: text, x-team: blue-kettle }",
+    ] {
+        let mut recorder = recorder_with_load(&[]);
+        recorder.flag("--set", Some(&format!("defaults.headers={mapping}")));
+
+        let masked = recorder.into_secrets().mask(headers);
+
+        assert_eq!(masked, "content-type: application/json, x-team: ***");
+    }
+}

@@ -1,7 +1,7 @@
 """Keeps all load away from the `host` of a user class after `--host` has replaced it.
 
-Absolute URLs, links, and redirects could still lead there. Every client in Python looks up a host before it connects, so
-the lookup refuses such a host, and the engine leaves those requests to Python.
+Absolute URLs, links, and redirects could still lead there. Every client in Python looks up a host before it connects,
+so the lookup refuses such a host, and the engine leaves those requests to Python.
 """
 
 from __future__ import annotations
@@ -83,6 +83,6 @@ def refusing_replaced_hosts(look_up: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def install() -> None:
-    events.init.add_listener(remember_hosts)  # type: ignore[no-untyped-call]
+    events.init.add_listener(remember_hosts)
     for module in (socket, gevent.socket):
         vars(module)["getaddrinfo"] = refusing_replaced_hosts(module.getaddrinfo)
