@@ -51,7 +51,7 @@ pub(crate) async fn debug(
 
     // A locustfile has a Python process, whose exit code also counts.
     let attendant = locustfile.map(Attendant::begin).transpose()?;
-    let (mut result, printer) = run(compiled, printer).await?;
+    let (mut result, printer) = Box::pin(run(compiled, printer)).await?;
     let exit = report_end(&result, &printer);
 
     let Some(attendant) = attendant else { return Ok(exit) };
@@ -92,7 +92,7 @@ pub(crate) async fn verify(
     let mut printer = Printer::new(compiled.plan.clone(), None, false)?;
     printer.is_brief = true;
     printer.kept = keeps_requests.then(Vec::new);
-    let (result, printer) = run(compiled, printer).await?;
+    let (result, printer) = Box::pin(run(compiled, printer)).await?;
 
     // A script's checks fail no request, so they can be the only sign of a problem.
     let mut has_failed = printer.requests == 0 || !printer.failed.is_empty();

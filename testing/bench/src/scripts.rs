@@ -82,9 +82,8 @@ pub(crate) fn scripts(effort: Effort) -> anyhow::Result<()> {
         std::fs::write(&path, code).context("writing a script")?;
         Ok(path)
     };
-    let variable = format!("TARGET={}", target.url);
     let nginx = crate::reading::serve(folder.path())?;
-    let files = format!("FILES={}", nginx.as_ref().map_or("", |(_, url)| url));
+    let files = nginx.as_ref().map_or("", |(_, url)| url);
     let count = effort.choose(1_000, 15_000);
     let plain = [("get", GET.to_owned(), count), ("journey", JOURNEY.to_owned(), count / 6)];
     let work = WORK.iter().filter(|_| nginx.is_some()).map(|(name, body, count)| {
@@ -93,8 +92,10 @@ pub(crate) fn scripts(effort: Effort) -> anyhow::Result<()> {
     });
     for (name, code, count) in plain.into_iter().chain(work) {
         let script = write(&format!("{name}.js"), &code)?;
-        let side = |command, more, count| {
-            side(command, &["--vus=50", more, "-e", &variable, "-e", &files], &script, count)
+        let side = |mut command: Command, more, count| {
+            // Most scripts read only one of them, and an unread `-e` is refused.
+            command.env("TARGET", &target.url).env("FILES", files);
+            side(command, &["--vus=50", more], &script, count)
         };
         // Both tools run for about the same time, so that startup has the same weight.
         let ours = side(hyperscale()?, "--cores=1", count * effort.choose(1, 6));

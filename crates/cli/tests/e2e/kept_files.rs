@@ -20,7 +20,8 @@ workflows:
 #[track_caller]
 fn new_result(world: &World, ended: &Ended) -> String {
     let place = ended.stderr.lines().find_map(|line| line.split_once("the new result is in "));
-    world.read(place.unwrap_or_else(|| panic!("no new result is named: {ended}")).1)
+    assert!(place.is_some(), "no new result is named: {ended}");
+    world.read(place.unwrap().1)
 }
 
 /// A target that fails every request for `/` while the switch is on.

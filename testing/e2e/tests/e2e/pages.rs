@@ -52,7 +52,7 @@ fn a_browser_shows_how_a_run_went() {
         (String::new(), &[&link, "✓", "browsed", "0 of 2 runs failed"]),
         (format!("run.html?run={job}"), &run),
         (format!("compare.html?after={job}"), &["first run", " of main/home", "<canvas"]),
-        ("new.html".to_owned(), &["✓ Ready: 100 requests", "enough to start now"]),
+        ("new.html?from=browsed".to_owned(), &["✓ Ready: 100 requests", "enough to start now"]),
         (world.path("report.html").display().to_string(), &run),
     ];
     for (page, parts) in pages {
