@@ -15,7 +15,7 @@ from ..campaign import Campaign, CaseResult, Pool
 from ..cluster import cluster
 from ..differences import Facts, differences
 from ..intended import IntendedDifferences
-from ..processes import CannotCompare
+from ..processes import GATE_TOKEN, CannotCompare
 from ..recording import Connection, RecordingServer, Request, Response
 from .crowd_cases import HELD, Case, case_of
 from .crowd_facts import Report, facts_of
@@ -78,7 +78,7 @@ def examine(tools: Tools, table: IntendedDifferences, case: Case, gate: str | No
 
     setups: dict[str, list[str]] = {"one machine": []}
     if gate:
-        setups["two workers"] = ["--gate", gate, *case.flags_for_cluster]
+        setups["two workers"] = ["--gate", gate, "--api-token", GATE_TOKEN, *case.flags_for_cluster]
     ours = {setup: observe(tools.ours, case, folder, flags, vus_max) for setup, flags in setups.items()}
 
     return compare(case, table, ours, lambda flags: observe(tools.k6, case, folder, flags, vus_max))

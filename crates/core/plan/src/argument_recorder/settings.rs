@@ -26,6 +26,7 @@ pub(super) fn is_setting_override(path: &str, value: &str) -> bool {
     let section = path.split('.').next().unwrap_or_default();
     let header = path.strip_prefix("defaults.headers.");
     if SETTING_SECTIONS.contains(&section)
+        || is_setting_of_step(path)
         || header.is_some_and(is_descriptive_header)
         || ["[]", "{}"].contains(&value)
     {
@@ -36,6 +37,12 @@ pub(super) fn is_setting_override(path: &str, value: &str) -> bool {
     let nested = if value.contains(['{', '[', '\n']) || value.contains(": ") { value } else { "" };
     let mut keys = path.split('.').chain(nested.split(|c: char| !c.is_alphanumeric() && c != '_'));
     MIXED_SECTIONS.contains(&section) && !keys.any(|key| DATA_KEYS.contains(&key))
+}
+
+/// Whether a path ends as `steps.0.name` does, with a key of the step that sends nothing.
+fn is_setting_of_step(path: &str) -> bool {
+    let keys: Vec<&str> = path.rsplit('.').take(3).collect();
+    matches!(keys[..], ["name" | "pause" | "timeout" | "weight", _, "steps"])
 }
 
 /// Whether HTTP defines a header to describe the client or the content, so that it grants no access.

@@ -140,7 +140,7 @@ fn a_flag_is_private_if_it_has_data_for_the_target() {
         ("--set", "vars.users=20"),
         ("--not-secret", "STAGE"),
         ("--set", "workflows.w.load={ vus: 3, duration: 1m }"),
-        ("--set", "labels.commit=4be19c7a"),
+        ("--set", "workflows.w.steps.1.name=checkout"),
         ("--body", r#"{"product_id": 7, "name": "tea"}"#),
         ("", "http://shop.test/items?page_size=2&q=tea"),
     ];

@@ -58,6 +58,10 @@ fn a_key_file_reaches_the_workers_and_is_in_no_stored_archive() {
     let (control, _workers) = world.system(1);
     write(&world, &task("self.client.get(open('test/client.key').read())"));
     world.write("test/client.key", "/opened");
+    // A gate encrypts an archive of up to 8 MiB as a whole, so this one must be larger.
+    let mut random = hyperscale_model::SplitMix::new(1);
+    let noise: Vec<u8> = (0..9 << 17).flat_map(|_| random.next_u64().to_le_bytes()).collect();
+    world.write("test/noise.bin", noise);
 
     let line = format!("submit FILE --watch --vus 1 --iterations 1 --gate {}", control.api);
     let ended = start(&world, &line, &target.url).end(2 * WITHIN);
