@@ -73,7 +73,7 @@ impl Locustfile {
     /// Notes the plan that was compiled from this run's description, and the values to hide.
     pub fn set_plan(&mut self, plan: &Plan, secrets: &Secrets) {
         self.first.secrets.lock().unwrap_or_else(PoisonError::into_inner).clone_from(secrets);
-        self.direction.needs_heartbeat = plan.policies().needs_director;
+        self.direction.needs_heartbeat = plan.policies.needs_director;
         for workflow in &plan.workflows {
             if let Some(task) = workflow.locust() {
                 self.direction.workflows.insert(task.class.clone(), workflow.name.clone());

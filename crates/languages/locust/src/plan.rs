@@ -233,12 +233,12 @@ fn apply_locust_rules(plan: &mut Plan, test: &Description) {
         }
     }
 
-    plan.stated_policies = Some(Policies {
+    plan.policies = Policies {
         runs_until_stopped: !test.has_end,
         short_ramp: test.short_ramp,
         keeps_processes: test.launch.settings["reads_worker_index"] == true,
         ..locustfile_policies()
-    });
+    };
     plan.needs.insert(Capabilities::PYTHON);
     plan.run.warmup = plan.run.warmup.max(Duration::from_secs_f64(test.warmup_seconds));
     plan.net.connect_timeout = CONNECT_TIMEOUT;

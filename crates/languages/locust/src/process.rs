@@ -7,6 +7,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use hyperscale_protocol_http::{IDENTIFYING_WORDS, NEUTRAL_WORDS};
 use hyperscale_system::files::private_temp_directory;
 use hyperscale_system::local_socket::{Descriptor, InheritableSocket, LocalStream};
 use hyperscale_system::process::{Signal, send_signal, signal_group, start_own_group};
@@ -30,10 +31,10 @@ const MODULES: &[(&str, &str)] = modules!(
     "director" "environments" "errors" "failures" "fast_path" "files" "first" "fork_hazards" "fork_server"
     "frames" "guard" "indexes" "install" "job" "keyboard" "link" "local_post" "options"
     "own_verdict" "package" "patches"
-    "planned_shape" "post" "python_clients" "recording" "replaced_hosts" "responses" "runners"
-    "schedule"
+    "planned_shape" "post" "python_clients" "recording" "redirects" "replaced_hosts" "responses"
+    "runners" "schedule"
     "shared_state" "statistics" "stream" "system_proxies" "terminal" "upgrade" "uploads"
-    "users" "worker" "worker_indexes"
+    "users" "worker" "worker_settings" "worker_indexes"
 );
 /// `upgrade.py` reads this variable.
 const UPGRADE_VARIABLE: &str = "HYPERSCALE_UPGRADE_LOCUST";
@@ -140,6 +141,8 @@ impl Process {
 
         // Python finds its ends by their descriptor numbers. The first belongs to the watchdog.
         settings["sockets"] = inherited.iter().map(|socket| json!(socket.number())).collect();
+        settings["header_words"] =
+            json!({ "identifying": IDENTIFYING_WORDS, "neutral": NEUTRAL_WORDS });
         std::fs::write(directory.path().join("settings.json"), settings.to_string())?;
         let child = Mutex::new(Handle::Spawned(command.envs(variables).spawn()?));
         Ok((Self { child, guard, directory }, sockets))

@@ -11,7 +11,7 @@ pub(crate) const IDENTITIES_MAX: usize = 8;
 const CREDENTIAL_KEYS: [&str; 4] = ["authorization", "api_key", "aws", GRANT_KEY];
 /// A header identifies the user if its name contains one of these words. Other headers, such as a
 /// request ID, may change within a session.
-const IDENTIFYING_WORDS: [&str; 17] = [
+pub const IDENTIFYING_WORDS: [&str; 17] = [
     "account",
     "auth",
     "client-id",
@@ -31,7 +31,7 @@ const IDENTIFYING_WORDS: [&str; 17] = [
     "workspace",
 ];
 /// These words override [`IDENTIFYING_WORDS`].
-const NEUTRAL_WORDS: [&str; 2] = ["idempotency", "user-agent"];
+pub const NEUTRAL_WORDS: [&str; 2] = ["idempotency", "user-agent"];
 
 /// The names and values of a step's credentials, sorted. It holds secrets, and so has no `Debug`.
 #[derive(Clone, PartialEq, Eq)]

@@ -90,6 +90,7 @@ pub use crate::http::settings::{
 };
 pub use crate::http::traceparent::{InvalidTraceLink, check_trace_link, sampling_ppm};
 pub use crate::http::upload::DeferredBody;
+pub use crate::identity::{IDENTIFYING_WORDS, NEUTRAL_WORDS};
 pub use crate::named_origins::{NamedOrigins, known_url, named_origins};
 pub use crate::ready::PreparedCall;
 pub use crate::request_error::RequestError;

@@ -7,7 +7,7 @@ import json
 import os
 import signal
 import sys
-from typing import Any
+from typing import Any, cast
 
 from . import frames, guard, install
 from .environments import NEWEST, OLDEST, SUPPORTED_VERSIONS, minor_version
@@ -47,8 +47,9 @@ def main() -> None:
         first.main(settings)
     else:
         from . import worker
+        from .worker_settings import WorkerSettings
 
-        worker.main(settings)
+        worker.main(cast(WorkerSettings, settings))
 
 
 def require_libev(warnings: list[str]) -> None:

@@ -18,7 +18,7 @@ from requests.adapters import HTTPAdapter
 from requests.cookies import extract_cookies_to_jar
 from requests.utils import DEFAULT_CA_BUNDLE_PATH
 
-from . import direct, failures, frames, python_clients, recording, replaced_hosts, responses
+from . import direct, failures, frames, python_clients, recording, redirects, replaced_hosts, responses
 from .fast_path import CUSTOM_ADAPTER, FastPath
 from .link import Link
 from .recording import Call
@@ -167,7 +167,7 @@ def with_own_times(response: Any) -> Any:
     return response
 
 
-def install(link: Link) -> None:
+def install(link: Link, header_words: redirects.HeaderWords) -> None:
     """Call this before the locustfile is imported, so that its own patches come on top."""
     calls, request, send_safely = recording.calls, HttpSession.request, HttpSession._send_request_safe_mode
 
@@ -230,6 +230,7 @@ def install(link: Link) -> None:
     LocustHttpAdapter.send, LocustHttpAdapter.close, LocustHttpAdapter._hyperscale_pool = send, close, None  # type: ignore[assignment, attr-defined]
     responses.install()
     recording.install(link)
+    redirects.install(header_words)
     python_clients.install(link)
     replaced_hosts.install()
 

@@ -100,7 +100,7 @@ class FirstProcess:
         description.add_defaults(parsed, settings, has_shape)
         settings["has_plugin_check"] = own_verdict.has_plugin_check(parser, parsed)
         if mode != "headless" and settings["live_control"] == "unavailable":
-            raise Refusal("add --headless: the cluster has nodes of an older release, or --set has changed the load")
+            raise Refusal("add --headless: --set has changed the load, so it cannot be controlled live")
 
         settings["is_forked"] = False
         if mode == "master" or (parsed.processes or 0) < -1:
@@ -433,7 +433,7 @@ def main(settings: dict[str, Any]) -> None:
     locust.events.init.fire = init
     vars(locust.main).update(input_listener=lambda actions: partial(first.listen_to_keys, actions))
     quieten(settings["is_like_locust"], is_first=True)
-    client.install(first.link)
+    client.install(first.link, settings["header_words"])
     options.replace_parser(first.parse)
     sys.argv = ["locust", *settings["arguments"]]
     try:

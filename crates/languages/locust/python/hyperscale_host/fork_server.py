@@ -14,13 +14,13 @@ import sys
 import traceback
 from contextlib import suppress
 from struct import Struct
-from typing import Any
 
 import gevent
 from gevent.monkey import get_original
 from gevent.os import fork_gevent
 
 from . import guard, system_proxies
+from .worker_settings import WorkerSettings
 
 # A process ID, or a status as `waitpid` returns it.
 REPLY = Struct("<i")
@@ -33,7 +33,7 @@ select = get_original("select", "select")
 waitpid, close = get_original("os", ["waitpid", "close"])
 
 
-def start(requests: int, sockets_of_first: list[int]) -> dict[str, Any] | None:
+def start(requests: int, sockets_of_first: list[int]) -> WorkerSettings | None:
     """Returns `None` in the first process. Returns again in each worker, with the settings of that worker."""
     system_proxies.read_in_advance()
 
@@ -67,7 +67,7 @@ class ForkServer:
         # The socket on which the engine awaits the status of each worker, by process ID.
         self.status_sockets: dict[int, int] = {}
 
-    def serve(self) -> dict[str, Any] | None:
+    def serve(self) -> WorkerSettings | None:
         """Returns the settings in a new worker, or `None` in the server once the client has gone."""
         while True:
             timeout = REAP_INTERVAL_S if self.status_sockets else None
@@ -82,9 +82,9 @@ class ForkServer:
             if settings := self.fork_worker(descriptors[0], descriptors[1:]):
                 return settings
 
-    def fork_worker(self, status_socket: int, descriptors: list[int]) -> dict[str, Any] | None:
+    def fork_worker(self, status_socket: int, descriptors: list[int]) -> WorkerSettings | None:
         with open(status_socket, "rb", closefd=False) as request:
-            settings: dict[str, Any] = json.loads(request.readline())
+            settings: WorkerSettings = json.loads(request.readline())
 
         pid = fork_gevent()
         self.status_sockets[pid] = status_socket
@@ -100,7 +100,7 @@ class ForkServer:
             close(descriptor)
         return None
 
-    def become_worker(self, settings: dict[str, Any], guard_socket: int, link: int, output: int | None = None) -> None:
+    def become_worker(self, settings: WorkerSettings, guard_socket: int, link: int, output: int | None = None) -> None:
         os.setpgid(0, 0)
         self.requests.close()
         for descriptor in self.status_sockets.values():

@@ -135,9 +135,9 @@ def pack(options: Namespace, is_local: bool) -> dict[str, str]:
     return packed
 
 
-def of_worker(parser: Any, settings: dict[str, Any]) -> Namespace:
+def of_worker(parser: Any, packed: dict[str, str]) -> Namespace:
     values = {it.dest: it.default for it in parser._actions if it.dest not in ("help", "version")}
-    values.update({name: pickle.loads(b64decode(value)) for name, value in settings["options"].items()})
+    values.update({name: pickle.loads(b64decode(value)) for name, value in packed.items()})
     return Namespace(**{**values, "worker": True})
 
 

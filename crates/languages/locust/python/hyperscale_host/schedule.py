@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from time import monotonic
 from types import SimpleNamespace
 from typing import Any, NamedTuple
@@ -18,7 +18,7 @@ ENDLESS_S = 7 * 86400
 NODE = "local"
 FIXED_LOAD = (
     "this job's load is planned in advance. Use `hyperscale locust`, `run`, or `submit --watch`, "
-    "without --rate or --iterations, and with no node of an older release"
+    "without --rate or --iterations"
 )
 
 
@@ -103,7 +103,7 @@ def possible_users(users: float, classes: list[type[User]]) -> int:
 class Timeline:
     """The time of the load, and the planned ramps that are not complete yet."""
 
-    def __init__(self, planned: dict[str, Any]) -> None:
+    def __init__(self, planned: Mapping[str, Any]) -> None:
         self.changes: dict[str, list[tuple[float, int]]] = planned.get("changes", {})
         self.has_plan = bool(self.changes)
         # The first ramp, if the plan has no other one.

@@ -27,6 +27,7 @@ from .local_post import Switchboard
 from .runners import UserHost, quieten, wait_despite_exits
 from .schedule import Timeline
 from .users import Users
+from .worker_settings import WorkerSettings
 
 # Time for the coordinator to acknowledge the last statistics.
 DRAIN_S = 10
@@ -58,7 +59,7 @@ class Worker:
 
     runner: runners.WorkerRunner
 
-    def __init__(self, settings: dict[str, Any], link: Link) -> None:
+    def __init__(self, settings: WorkerSettings, link: Link) -> None:
         self.settings, self.link = settings, link
         if "seed" in settings:
             random.seed(settings["seed"])
@@ -69,7 +70,7 @@ class Worker:
         self.shares: list[Share] = []
         # `process_exit_code` before the listeners of the stop.
         self.early_code: Any = None
-        self.has_partial_statistics = bool(settings.get("reads_statistics"))
+        self.has_partial_statistics = settings["reads_statistics"]
         self.has_dropped_reports = self.has_said_goodbye = False
         self.may_quit_alone = Event()
         self.quitter: Any = None
@@ -137,13 +138,12 @@ class Worker:
 
         self.runner.register_message(post.BEGIN, lambda msg, **_: gevent.spawn(self.begin, host, *msg.data))
         self.runner.register_message(post.END, lambda msg, **_: host.end_test(*msg.data))
-        # Clients of earlier releases do not send this setting.
-        if self.settings.get("workers_quit_alone"):
+        if self.settings["workers_quit_alone"]:
             self.runner.register_message(post.QUIT, lambda **_: self.may_quit_alone.set())
             for name in ("quit", "stop"):
                 setattr(self.runner, name, lambda **_: self.quit(host, caller()))
         events.spawning_complete.add_listener(lambda **_: self.send_clock())
-        if self.settings.get("is_directed"):
+        if self.settings["is_directed"]:
             self.follow_director(host)
         self.send_shares()
         if not self.settings["has_coordinator"]:
@@ -199,7 +199,7 @@ class Worker:
                 host.begin()
 
     def check_index(self, index: int, expected: int | None) -> None:
-        if self.settings.get("reads_worker_index") and expected and index >= expected:
+        if self.settings["reads_worker_index"] and expected and index >= expected:
             what = f"a process joined with a `worker_index` beyond the {expected} that the test began with"
             self.link.say(frames.WARNING, f"{what}, so it may have used the data of others")
 
@@ -220,7 +220,7 @@ class Worker:
             self.link.say(frames.FAILED, lost)
             return
 
-        if self.settings.get("is_directed"):
+        if self.settings["is_directed"]:
             # Only the gate knows whether the job survives this silence.
             self.link.say(frames.WARNING, f"{lost}, so it could not change the number of users")
         else:
@@ -275,8 +275,7 @@ class Worker:
         try:
             if self.quitter is not None and host.has_stopped:
                 self.quitter.join()  # The listeners of `test_stop` may still be running.
-            # Clients of earlier releases do not send this setting.
-            if self.settings.get("needs_all_statistics") and not self.is_alone():
+            if self.settings["needs_all_statistics"] and not self.is_alone():
                 self.fetch_statistics(host)
             try:
                 host.stop()
@@ -308,7 +307,7 @@ class Worker:
         # A listener that has seen only a part of the statistics may have misjudged them.
         if self.settings["has_coordinator"] and (self.early_code or not self.has_partial_statistics):
             self.send(Message(post.EXIT_CODE, code if isinstance(code, int) else 1, self.id))
-        elif self.settings["has_coordinator"] and self.settings.get("has_own_verdict"):
+        elif self.settings["has_coordinator"] and self.settings["has_own_verdict"]:
             self.send(Message(post.DOUBTFUL_EXIT_CODE, str(code), self.id))
         else:
             what = f"a worker process set `process_exit_code` to {code}, but only that of the master counts"
@@ -317,7 +316,7 @@ class Worker:
     def on_exit(self, error: BaseException) -> None:
         """Runs when Locust's main function has ended, which it always does with an exception."""
         host = self.host
-        if host and is_own_exit(error) and self.settings.get("workers_quit_alone"):
+        if host and is_own_exit(error) and self.settings["workers_quit_alone"]:
             self.quit(host, raised_at(error))
             wait_despite_exits(self.runner.greenlet)
 
@@ -343,7 +342,7 @@ def refuse_control(host: UserHost, *_: object, **__: object) -> None:
     host.end_test(frames.FAILED, f"{what}; do that on the master, or use a single process")
 
 
-def enter_files(settings: dict[str, Any]) -> None:
+def enter_files(settings: WorkerSettings) -> None:
     archive = os.path.join(settings["directory"], "files.zip")
     root = os.path.join(settings["directory"], "files")
     # On the client's machine, the paths are absolute.
@@ -351,7 +350,7 @@ def enter_files(settings: dict[str, Any]) -> None:
     if os.path.exists(archive):
         with zipfile.ZipFile(archive) as files:
             files.extractall(root)
-        for name, content in settings.get("secret_files", {}).items():
+        for name, content in settings["secret_files"].items():
             path = Path(root, name)
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_bytes(b64decode(content))
@@ -360,12 +359,11 @@ def enter_files(settings: dict[str, Any]) -> None:
     os.chdir(start)
 
 
-def restore_command_line(settings: dict[str, Any]) -> None:
+def restore_command_line(settings: WorkerSettings) -> None:
     """A file may read `sys.argv` itself, for example to choose its target, so it must see the user's arguments."""
     as_worker = ["--worker", "--locustfile", ",".join(settings["locustfiles"])]
     locust.main.parse_locustfile_option = partial(locust.main.parse_locustfile_option, as_worker)
-    # Clients of earlier releases do not send their command line.
-    sys.argv = ["locust", *settings.get("command_line", as_worker)]
+    sys.argv = ["locust", *settings["command_line"]]
 
 
 def set_report_intervals() -> None:
@@ -375,7 +373,7 @@ def set_report_intervals() -> None:
             setattr(runners, name, seconds)
 
 
-def start(settings: dict[str, Any], link: Link) -> Worker:
+def start(settings: WorkerSettings, link: Link) -> Worker:
     """Makes this process a worker. Call this before Locust creates its runner."""
     worker = Worker(settings, link)
     rpc.Client = worker.connect  # type: ignore[assignment, misc]
@@ -384,10 +382,10 @@ def start(settings: dict[str, Any], link: Link) -> Worker:
     return worker
 
 
-def main(settings: dict[str, Any]) -> None:
+def main(settings: WorkerSettings) -> None:
     """Runs a worker that imports the file itself."""
     link = Link()
-    client.install(link)
+    client.install(link, settings["header_words"])
     worker = start(settings, link)
     fire_init = events.init.fire
 
@@ -397,7 +395,7 @@ def main(settings: dict[str, Any]) -> None:
 
     events.init.fire = init
     set_report_intervals()
-    options.replace_parser(lambda parser, _: options.of_worker(parser, settings))
+    options.replace_parser(lambda parser, _: options.of_worker(parser, settings["options"]))
     restore_command_line(settings)
     try:
         enter_files(settings)

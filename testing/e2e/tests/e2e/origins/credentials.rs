@@ -1,5 +1,6 @@
 //! The cases of credentials that the generated tests lack: errors, URL lists, and scripts.
 
+use hyperscale_test_requires::needs;
 use hyperscale_testkit::World;
 
 use super::{header_values, once, run, site};
@@ -124,6 +125,36 @@ fn the_credentials_of_a_script_follow_only_redirects_within_their_origin() {
     assert_eq!(header_values(&other, "x-anything"), [None]);
     assert_eq!(header_values(&other, "x-api-key"), [None]);
     assert_eq!(header_values(&other, "x-team"), [Some("b".to_owned())]);
+}
+
+#[needs("locust")]
+#[test]
+fn the_credentials_of_a_locustfile_follow_only_redirects_within_their_origin() {
+    for class in ["HttpUser", "FastHttpUser"] {
+        let world = World::new().with_python();
+        let (api, other) = (site(), site());
+        let code = format!(
+            "import os
+from locust import *
+class Shopper({class}):
+    host = '{}'
+    @task
+    def buy(self):
+        headers = {{'X-Anything': os.environ['SHOP'], 'X-Api-Key': 'a', 'X-Team': 'b'}}
+        self.client.get('/redirect?/redirect?{}/', headers=headers)
+",
+            api.url(),
+            other.url()
+        );
+        world.write("locustfile.py", code);
+
+        run(&world, "locustfile.py --smoke -e SHOP=made-up-value").expect(0);
+
+        assert_eq!(header_values(&api, "x-anything").iter().flatten().count(), 2, "{class}");
+        assert_eq!(header_values(&other, "x-anything"), [None], "{class}");
+        assert_eq!(header_values(&other, "x-api-key"), [None], "{class}");
+        assert_eq!(header_values(&other, "x-team"), [Some("b".to_owned())], "{class}");
+    }
 }
 
 #[test]
