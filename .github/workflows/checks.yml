@@ -54,9 +54,7 @@ jobs:
       - name: Load the kernel module for Kubernetes
         if: matrix.group == 'kubernetes'
         run: apt-get update && apt-get install --yes kmod && modprobe br_netfilter
-      # The upgrades build earlier releases.
       - uses: actions/checkout@v5
-        with: { fetch-depth: 0 }
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       # Firefox refuses to run as root in another user's home.
       - run: chown root "$HOME"

@@ -6,4 +6,3 @@ mod commands;
 mod golden;
 mod outputs;
 mod stored;
-mod surface;

@@ -1,12 +1,11 @@
 //! The columns and values of the Parquet output.
 
 use std::collections::BTreeSet;
-use std::fs;
 
 use hyperscale_test_requires::needs;
 use hyperscale_testkit::{Process, WITHIN, World};
 
-const SURFACE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../crates/cli/tests/surface");
+const OUTPUT_FIELDS: &str = include_str!("../../../../crates/cli/tests/output-fields.txt");
 
 /// Its rows have empty maps, maps with several entries, and missing numbers.
 const TEST: &str = r#"
@@ -63,16 +62,13 @@ fn inspect_files(program: &str) -> String {
 
 #[needs("python:pyarrow")]
 #[test]
-fn the_files_have_the_columns_that_the_releases_promised() {
-    let files = fs::read_dir(SURFACE).unwrap();
-    let surface: String =
-        files.map(|file| fs::read_to_string(file.unwrap().path()).unwrap()).collect();
-    let promised: BTreeSet<&str> =
-        surface.lines().filter(|line| line.starts_with("output parquet ")).collect();
+fn the_files_have_the_listed_columns() {
+    let listed: BTreeSet<&str> =
+        OUTPUT_FIELDS.lines().filter(|line| line.starts_with("output parquet ")).collect();
 
     let columns = inspect_files(LIST_COLUMNS);
 
-    assert_eq!(BTreeSet::from_iter(columns.lines()), promised);
+    assert_eq!(BTreeSet::from_iter(columns.lines()), listed);
 }
 
 #[needs("python:pyarrow")]

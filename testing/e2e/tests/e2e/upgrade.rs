@@ -1,26 +1,16 @@
-//! Whole clusters are upgraded. `.ci/upgrade COMMIT` builds the earlier release for these tests;
-//! without it, they use this build, which shows that the procedure itself loses nothing.
-//!
-//! All earlier releases have another node protocol, so only this build is replaced node by node.
+//! The two procedures for an upgrade lose nothing. This build plays both releases.
 
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use hyperscale_testkit::{
-    Process, WITHIN, World, adds_up, assert_kept, free_addresses, get_json, read_json, sums_up,
-    until,
+    Process, WITHIN, World, adds_up, assert_kept, free_addresses, get_json, sums_up, until,
 };
 use rustix::process::Signal;
 use serde_json::Value;
 
 const RATE: u64 = 50;
-const CURRENT: &str = crate::HYPERSCALE;
 
-fn previous() -> PathBuf {
-    std::env::var_os("HYPERSCALE_PREVIOUS").map_or_else(|| CURRENT.into(), PathBuf::from)
-}
-
-/// Three gates, three managers, and two workers. A node's name says which binary it runs.
+/// Three gates, three managers, and two workers. A node's name says whether it was replaced.
 struct Cluster<'a> {
     world: &'a World,
     /// In the order of an upgrade: role, flags, and process.
@@ -29,8 +19,8 @@ struct Cluster<'a> {
 }
 
 impl<'a> Cluster<'a> {
-    fn start(world: &'a World, binary: &Path) -> Self {
-        create_certificates(world, binary);
+    fn start(world: &'a World) -> Self {
+        create_certificates(world);
         let [gates, managers, apis] = [(); 3].map(|()| free_addresses(3));
         let join = managers.join(",");
         let others = |all: &[String], own: usize| [&all[..own], &all[own + 1..]].concat().join(",");
@@ -51,14 +41,14 @@ impl<'a> Cluster<'a> {
         });
         let nodes = workers.chain(managers).chain(gates).map(|(role, flags)| (role, flags, None));
         let mut cluster = Self { world, nodes: nodes.collect(), apis };
-        (0..cluster.nodes.len()).for_each(|index| cluster.start_node(index, binary, "old"));
+        (0..cluster.nodes.len()).for_each(|index| cluster.start_node(index, "old"));
         cluster.until_healthy(None);
         cluster
     }
 
-    fn start_node(&mut self, index: usize, binary: &Path, age: &str) {
+    fn start_node(&mut self, index: usize, age: &str) {
         let (role, flags, process) = &mut self.nodes[index];
-        let mut command = self.world.of(binary);
+        let mut command = self.world.of(crate::HYPERSCALE);
         command.env("HYPERSCALE_NAME", format!("{age}-{index}"));
         command.args([role, "--certs", "certs", "--log", "info"]).args(flags.split(' '));
         *process = Some(Process::start(&mut command));
@@ -87,12 +77,12 @@ impl<'a> Cluster<'a> {
     }
 
     /// With the pause, each handover finds iterations that are running.
-    fn submit(&self, binary: &Path, name: &str, url: &str, load: &str) -> String {
+    fn submit(&self, name: &str, url: &str, load: &str) -> String {
         let test = format!(
             "target: {url}\nworkflows: {{ {name}: {{ load: {{ {load} }}, cores: 1, steps: [ {{ get: / }}, {{ pause: 100ms }} ] }} }}"
         );
         self.world.write(&format!("{name}.yaml"), test);
-        run(self.world, binary, &format!("submit {name}.yaml --gate {}", self.apis.join(",")))
+        run(self.world, &format!("submit {name}.yaml --gate {}", self.apis.join(",")))
     }
 
     /// The summary of a job, once each gate has the same.
@@ -117,25 +107,24 @@ impl Drop for Cluster<'_> {
 }
 
 #[track_caller]
-fn run(world: &World, binary: &Path, words: &str) -> String {
-    let ended = Process::start(world.of(binary).args(words.split(' '))).end(WITHIN);
+fn run(world: &World, words: &str) -> String {
+    let ended = Process::start(world.of(crate::HYPERSCALE).args(words.split(' '))).end(WITHIN);
     ended.expect(0);
     ended.stdout.trim().to_owned()
 }
 
-fn create_certificates(world: &World, binary: &Path) {
-    run(world, binary, "cert init --out ca");
-    run(world, binary, "cert node --ca ca --out certs --roles gate,manager,worker");
+fn create_certificates(world: &World) {
+    run(world, "cert init --out ca");
+    run(world, "cert node --ca ca --out certs --roles gate,manager,worker");
 }
 
 #[test]
 fn a_cluster_is_upgraded_node_by_node_under_load() {
     let world = World::new().on_all_cores();
     let (target, short) = (world.target(), world.target());
-    let current = Path::new(CURRENT);
-    let mut cluster = Cluster::start(&world, current);
+    let mut cluster = Cluster::start(&world);
     let load = format!("rate: {RATE}/s, duration: 10m, max_vus: 200");
-    let job = cluster.submit(current, "long", &target.url(""), &load);
+    let job = cluster.submit("long", &target.url(""), &load);
     target.until_counted(RATE);
 
     let mut short_jobs = Vec::new();
@@ -145,12 +134,12 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
         let ended = old.end(WITHIN);
         ended.expect(0);
         assert!(!ended.stderr.contains("unreadable"), "{ended}");
-        cluster.start_node(index, current, "new");
+        cluster.start_node(index, "new");
         cluster.until_healthy(Some(&format!("new-{index}")));
         target.until_counted(target.counted().requests + RATE);
         // The cluster takes jobs while its managers, and then its gates, are partly replaced.
         if [3, 6].contains(&index) {
-            let job = cluster.submit(current, "short", &short.url(""), "vus: 1, iterations: 5");
+            let job = cluster.submit("short", &short.url(""), "vus: 1, iterations: 5");
             until("the end of a short job", WITHIN, || {
                 get_json(&cluster.apis[0], &format!("/api/v1/jobs/{job}/results"))
             });
@@ -158,7 +147,7 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
         }
     }
     let gates = cluster.apis.join(",");
-    run(&world, current, &format!("cancel {job} --gate {gates}"));
+    run(&world, &format!("cancel {job} --gate {gates}"));
 
     let (summary, counted) = (cluster.summary(&job), target.counted());
     let missing: u64 = (summary["gaps"].as_array().unwrap().iter())
@@ -193,110 +182,19 @@ fn a_cluster_is_upgraded_node_by_node_under_load() {
 fn a_cluster_that_was_killed_is_upgraded_as_a_whole() {
     let world = World::new().on_all_cores();
     let target = world.target();
-    let mut cluster = Cluster::start(&world, &previous());
-    let finished = cluster.submit(&previous(), "short", &target.url(""), "vus: 1, iterations: 5");
+    let mut cluster = Cluster::start(&world);
+    let finished = cluster.submit("short", &target.url(""), "vus: 1, iterations: 5");
     let before = cluster.summary(&finished);
-    // A client of this release reads results of the earlier one.
-    run(&world, Path::new(CURRENT), &format!("results {finished} --gate {}", cluster.apis[0]));
-    let running = cluster.submit(
-        &previous(),
-        "long",
-        &target.url(""),
-        "rate: 10/s, duration: 5s, max_vus: 50",
-    );
+    let running = cluster.submit("long", &target.url(""), "rate: 10/s, duration: 5s, max_vus: 50");
     target.until_counted(10);
 
     cluster.nodes.iter_mut().for_each(|(.., process)| *process = None);
-    (0..cluster.nodes.len()).for_each(|index| cluster.start_node(index, Path::new(CURRENT), "new"));
+    (0..cluster.nodes.len()).for_each(|index| cluster.start_node(index, "new"));
 
     assert_kept(&before, &cluster.summary(&finished), "summary");
     assert_eq!(cluster.summary(&running)["partial"], true);
     let sent = target.counted().requests;
-    let job = cluster.submit(Path::new(CURRENT), "short", &target.url(""), "vus: 1, iterations: 5");
+    let job = cluster.submit("short", &target.url(""), "vus: 1, iterations: 5");
     assert_eq!(cluster.summary(&job)["totals"]["requests"], 5);
     assert_eq!(target.counted().requests, sent + 5);
-}
-
-#[test]
-fn an_old_client_submits_a_job_and_reads_its_results() {
-    let world = World::new();
-    let target = world.target();
-    let (control, _workers) = world.system(1);
-    let test = format!(
-        "target: {}
-workflows:
-  short:
-    load: {{ vus: 1, iterations: 5 }}
-    steps:
-      - get: /
-",
-        target.url("")
-    );
-    world.write("short.yaml", test);
-
-    // An earlier client does not look for the gate's local token.
-    let token = hyperscale_testkit::local_token(&control.api).unwrap();
-    let gate = format!("{} --api-token {token}", control.api);
-    let job = run(&world, &previous(), &format!("submit short.yaml --gate {gate}"));
-    control.until_ended(&job);
-    run(&world, &previous(), &format!("results {job} --gate {gate} --out json=old.json"));
-
-    assert_eq!(read_json(&world.path("old.json"))["totals"]["requests"], 5);
-    assert_eq!(target.counted().requests, 5);
-}
-
-/// The address and the role of a node that another node dials.
-struct Listener<'a> {
-    role: &'a str,
-    address: &'a str,
-}
-
-/// Starts a node that listens at `own`. Of all the nodes that it dials, only `peer` exists.
-fn start_lone_node(
-    world: &World,
-    binary: &Path,
-    role: &str,
-    own: &str,
-    peer: Option<&Listener<'_>>,
-) -> Process {
-    let unused = free_addresses(4);
-    let address_of = |role: &str, absent: usize| {
-        peer.filter(|peer| peer.role == role).map_or(unused[absent].as_str(), |peer| peer.address)
-    };
-    let (manager, gate) = (address_of("manager", 0), address_of("gate", 1));
-    let (third_voter, api) = (&unused[2], &unused[3]);
-
-    let voter = format!("--listen {own} --data-dir data-{}", own.replace(':', "-"));
-    let flags = match role {
-        "worker" => format!("--join {manager} --cores 1"),
-        "manager" => format!("{voter} --peers {manager},{third_voter}"),
-        _ => format!("{voter} --gates {gate},{third_voter} --join {manager} --api {api}"),
-    };
-    Process::start(world.of(binary).args([role, "--certs", "certs"]).args(flags.split(' ')))
-}
-
-#[test]
-#[ignore = "needs an earlier release in HYPERSCALE_PREVIOUS; run `.ci/upgrade COMMIT`"]
-fn an_old_node_is_refused_with_the_upgrade_step_whichever_side_dials() {
-    let links =
-        [("worker", "manager"), ("manager", "manager"), ("gate", "manager"), ("gate", "gate")];
-    let (old, new) = (previous(), PathBuf::from(CURRENT));
-
-    for (dialer_role, listener_role) in links {
-        for (dialer_binary, listener_binary) in [(&old, &new), (&new, &old)] {
-            let world = World::new();
-            create_certificates(&world, &old);
-            let addresses = free_addresses(2);
-            let peer = Listener { role: listener_role, address: &addresses[0] };
-
-            let listener = start_lone_node(&world, listener_binary, peer.role, peer.address, None);
-            let dialer =
-                start_lone_node(&world, dialer_binary, dialer_role, &addresses[1], Some(&peer));
-
-            let (new_node, old_node) =
-                if *dialer_binary == new { (dialer, listener) } else { (listener, dialer) };
-            let line = new_node.stderr.wait_for("runs an earlier release", &old_node.stderr);
-            assert!(line.contains("stop all nodes and upgrade them together"), "{line}");
-        }
-    }
 }

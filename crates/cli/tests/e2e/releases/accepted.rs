@@ -1,4 +1,4 @@
-//! Test files and requests that worked in an earlier release.
+//! Test files and requests that the manual shows, and that a stricter rule could easily refuse.
 
 use hyperscale_testkit::World;
 

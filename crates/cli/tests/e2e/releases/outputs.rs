@@ -1,4 +1,5 @@
-//! The fields, columns, and metric names that a binary really writes.
+//! The fields, columns, and metric names that the outputs really have. Users' programs read them, and
+//! no generated page of the manual lists them, so `tests/output-fields.txt` does.
 
 use std::collections::BTreeSet;
 use std::net::UdpSocket;
@@ -66,7 +67,32 @@ fn names(bytes: &[u8]) -> BTreeSet<String> {
     words.filter(|word| word.starts_with("hyperscale_")).map(str::to_owned).collect()
 }
 
-pub(super) fn surface(world: &World, binary: &Path, found: &mut BTreeSet<String>) {
+#[test]
+fn the_outputs_have_the_listed_fields() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/output-fields.txt");
+    let listed = std::fs::read_to_string(path).unwrap();
+    let listed: BTreeSet<String> = listed.lines().map(str::to_owned).collect();
+    // The default build writes no Parquet files, so a test in `testing/e2e` checks these lines.
+    let parquet = listed.iter().filter(|line| line.starts_with("output parquet "));
+    let mut found: BTreeSet<String> = parquet.cloned().collect();
+
+    add_output_fields(&World::new(), Path::new(env!("CARGO_BIN_EXE_hyperscale")), &mut found);
+    // This field appears only on systems that lack a measurement.
+    found.remove("output json .generator.unmeasured: string");
+
+    if std::env::var_os("HYPERSCALE_WRITE_DOCS").is_some() {
+        let lines: String = found.iter().flat_map(|line| [line, "\n"]).collect();
+        return std::fs::write(path, lines).unwrap();
+    }
+    let (lost, added) = (&listed - &found, &found - &listed);
+    assert!(
+        lost.is_empty() && added.is_empty(),
+        "lost: {lost:#?}\nadded: {added:#?}\nto accept that, set HYPERSCALE_WRITE_DOCS=1, and give \
+         the upgrade step for each lost field in the changelog"
+    );
+}
+
+fn add_output_fields(world: &World, binary: &Path, found: &mut BTreeSet<String>) {
     let (target, http) = (Receiver::start(), Receiver::start());
     let [statsd, datadog] = [(); 2].map(|()| UdpSocket::bind("127.0.0.1:0").unwrap());
     let (sender, graphite_texts) = std::sync::mpsc::sync_channel(0);
@@ -75,9 +101,6 @@ pub(super) fn surface(world: &World, binary: &Path, found: &mut BTreeSet<String>
     });
     world.write("users.csv", format!("name\n{}", "ann\n".repeat(30)));
     world.write("test.yaml", format!("target: http://{}{TEST}", target.address));
-    let refusal = Process::start(world.of(binary).args(["run", "test.yaml", "--out", "x=y"]));
-    let known = refusal.end(WITHIN).stderr;
-    let known: Vec<&str> = known.split([' ', '\n', ',', '=', ';', '`']).collect();
     let outs = [
         ("json", "out.json".to_owned()),
         ("csv", "out.csv".to_owned()),
@@ -94,13 +117,9 @@ pub(super) fn surface(world: &World, binary: &Path, found: &mut BTreeSet<String>
     ];
     let mut run = world.of(binary);
     run.args(["run", "test.yaml", "--cores", "1"]);
-    for (kind, path) in outs.iter().filter(|(kind, _)| known.contains(kind)) {
+    for (kind, path) in &outs {
         run.arg(format!("--out={kind}={path}"));
     }
-    let others =
-        ["http", "webhook", "kafka", "postgres", "mysql", "sqlite", "mongodb", "redis", "parquet"];
-    let kinds = outs.iter().map(|(kind, _)| *kind).chain(others);
-    found.extend(kinds.filter(|kind| known.contains(kind)).map(|kind| format!("output {kind}")));
     Process::start(&mut run).end(WITHIN).expect(99);
 
     fields(&read_json(&world.path("out.json")), "output json ", found);
@@ -131,7 +150,7 @@ pub(super) fn surface(world: &World, binary: &Path, found: &mut BTreeSet<String>
 }
 
 fn files(world: &World, found: &mut BTreeSet<String>) {
-    let text = |name| std::fs::read_to_string(world.path(name)).unwrap_or_default();
+    let text = |name| std::fs::read_to_string(world.path(name)).unwrap();
     for (kind, name) in [("csv", "out.csv"), ("live-csv", "live.csv")] {
         let text = text(name);
         let columns = text.lines().take(1).flat_map(|header| header.split(',')).zip(1..);
@@ -149,16 +168,11 @@ fn files(world: &World, found: &mut BTreeSet<String>) {
             attributes.split('"').step_by(2).filter_map(|part| part.trim().strip_suffix('='));
         found.extend(attributes.map(|attribute| format!("output junit {name} {attribute}")));
     }
-    let history = world.path("state/hyperscale/history.db");
-    if history.exists() {
-        let history = rusqlite::Connection::open(history).unwrap();
-        let columns = "SELECT 'history ' || t.name || '.' || c.name || ': ' || c.type \
-                       FROM sqlite_schema AS t, pragma_table_info(t.name) AS c WHERE t.type = 'table'";
-        let mut columns = history.prepare(columns).unwrap();
-        found.extend(
-            columns.query_map([], |row| row.get::<_, String>(0)).unwrap().map(Result::unwrap),
-        );
-    }
+    let history = rusqlite::Connection::open(world.path("state/hyperscale/history.db")).unwrap();
+    let columns = "SELECT 'history ' || t.name || '.' || c.name || ': ' || c.type \
+                   FROM sqlite_schema AS t, pragma_table_info(t.name) AS c WHERE t.type = 'table'";
+    let mut columns = history.prepare(columns).unwrap();
+    found.extend(columns.query_map([], |row| row.get::<_, String>(0)).unwrap().map(Result::unwrap));
 }
 
 fn requests(http: &Receiver, found: &mut BTreeSet<String>) {
