@@ -121,8 +121,6 @@ export function verdict(view) {
   if (view.report) return styledHeadline(view.report.headline);
   const [word, tone, text] =
     view.state === "waiting" ? [view.starts]
-    // During an upgrade, the page can reconnect to a gate of an older release, which sends no report.
-    : isOver(view) ? ["■ Ended", "", "reload the page to see the verdict"]
     : view.late ? ["! Not reliable", "ours", "the load generator is the bottleneck"]
     : worst(view) ? ["✗ Failing", "bad", worst(view)]
     : !written(view).length ? ["Running", "", "the test has no thresholds"]
@@ -158,7 +156,6 @@ const RESULTS = {
   "NO CHANGE": ["✓ No change", ""],
   "NO CLEAR CHANGE": ["✓ No clear change", ""],
   INCONCLUSIVE: ["! Inconclusive", "ours"],
-  "NOT CONCLUSIVE": ["! Inconclusive", "ours"], // In the stored results of earlier releases.
   "NOT COMPARABLE": ["! Not comparable", "ours"],
 };
 

@@ -63,10 +63,9 @@ export class ErrorsSection {
   }
 
   #emptyText() {
-    const { view, total } = this.run;
+    const { view } = this.run;
     if (view.report) return view.warmup ? "No request failed after the warm-up." : "No request failed.";
-    // A gate of an older release does not send the causes of a running job.
-    return total.failures ? "The causes of the errors are not available yet." : "No request has failed so far.";
+    return "No request has failed so far.";
   }
 
   /** @param {Cell[]} row */

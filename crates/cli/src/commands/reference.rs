@@ -75,17 +75,6 @@ fn find_topics<'p>(pages: &'p [ReferencePage], query: &str) -> Vec<&'p Reference
 mod tests {
     use super::*;
 
-    /// The topics of version 0.2.0, which scripts and instructions for agents may still name.
-    const RELEASED_TOPICS: &str = "\
-        yaml values the-file include environments environment secrets defaults http network dns \
-        tls credentials user-and-password oauth aws data metrics workflows after publish each-vu \
-        load stages replay steps websocket heartbeats socketio graphql-over-websocket grpc redis \
-        tcp udp language-models mcp sql kafka mqtt nats amqp smtp ftp sftp scp dns-questions \
-        browsers browser-actions plug-ins any-method forms pauses scripts blocks groups repeat \
-        for-each while failed-iterations if choose graphql server-sent-events parts uploads \
-        checks captures retries thresholds run best-effort observe scrape outputs limits \
-        expressions";
-
     #[test]
     fn a_topic_is_found_by_its_title_its_page_a_word_or_an_entry() {
         let pages = hyperscale_yaml::reference(hyperscale_protocols::ALL);
@@ -108,15 +97,6 @@ mod tests {
 
             let names: Vec<&str> = found.iter().map(|topic| topic.name.as_str()).collect();
             assert_eq!(names.join(" "), expected, "{query}");
-        }
-    }
-
-    #[test]
-    fn released_topics_are_still_found() {
-        let pages = hyperscale_yaml::reference(hyperscale_protocols::ALL);
-
-        for query in RELEASED_TOPICS.split_whitespace() {
-            assert!(!find_topics(&pages, query).is_empty(), "{query}");
         }
     }
 }

@@ -7,7 +7,7 @@ use hyperscale_plan::RunSettings;
 use hyperscale_runner::Test;
 use hyperscale_runner::ending::{RunOptions, RunOutcome};
 use hyperscale_runner::exit::{Exit, Failure};
-use hyperscale_runner::locust::{live_control_on, try_submit};
+use hyperscale_runner::locust::try_submit;
 use hyperscale_runner::outputs::baseline::Baseline;
 use hyperscale_runner::outputs::{files, row_files, row_paths, samples};
 use hyperscale_runner::series::{JobSeries, STOP_TIMEOUT};
@@ -72,12 +72,7 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
         locust::require_supported_system()?;
 
         // Ctrl-C only stops the watching, so the job should not depend on this client.
-        args.load.live_control = match live_control_on(&api).await {
-            LiveControl::Unavailable => LiveControl::Unavailable,
-            LiveControl::LastResort | LiveControl::IfNeeded | LiveControl::ForKeyboard => {
-                LiveControl::LastResort
-            }
-        };
+        args.load.live_control = LiveControl::LastResort;
     }
     let Test { mut compiled, script, locustfile } = source::load_test(source, &args.load)?;
     request_resources(&args, &mut compiled.plan.run)?;

@@ -16,19 +16,9 @@ use crate::exit::Failure;
 use crate::frontend::say;
 use crate::gate;
 
-/// The releases whose nodes take no commands. Their gates accept such a job, which then fails.
-const RELEASES_WITHOUT_COMMANDS: [&str; 2] = ["0.1.", "0.2."];
-
 /// Asks the gate for its nodes. If that fails, the submission retries and reports the error.
 pub async fn live_control_on(api: &Api) -> LiveControl {
     let Ok(nodes) = api.get::<Vec<NodeView>>("/nodes").await else { return LiveControl::IfNeeded };
-
-    let is_old = |node: &NodeView| {
-        RELEASES_WITHOUT_COMMANDS.iter().any(|release| node.software.starts_with(release))
-    };
-    if nodes.iter().any(is_old) {
-        return LiveControl::Unavailable;
-    }
 
     // Optional live control is not worth losing the failover to another datacenter.
     let datacenters: BTreeSet<_> = nodes.iter().flat_map(|node| &node.datacenter).collect();
@@ -57,7 +47,7 @@ pub async fn fit_deadline_to_gate(api: &Api, plan: &mut Plan) {
 /// For example, a gate with `--max-duration` needs to know when a shape ends.
 pub async fn try_submit(api: &Api, test: Compiled) -> Result<Option<JobId>, Failure> {
     gate::announce_uploads(&test)?;
-    let needs_client = test.plan.policies().needs_director;
+    let needs_client = test.plan.policies.needs_director;
     let is_directed = test.plan.is_directed();
 
     match Box::pin(api.submit(test.plan, test.blobs, test.secrets)).await {

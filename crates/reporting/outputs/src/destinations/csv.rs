@@ -18,7 +18,7 @@ use crate::live::rows;
 pub(crate) const OUTPUT: OutputKind =
     OutputKind { name: "live-csv", open: |destination| Ok(open(destination)?) };
 
-/// The columns of every file. A row leaves those empty that belong to another kind of row.
+/// The first columns. A row leaves those empty that belong to another kind of row.
 const BASIC_COLUMNS: [&str; 14] = [
     "at",
     "run",
@@ -36,53 +36,48 @@ const BASIC_COLUMNS: [&str; 14] = [
     "lag_ms",
 ];
 
-/// Further columns, before the [`STATISTICS`]. Files of release 0.2.0 lack both.
+/// Further columns, before the [`STATISTICS`].
 const DETAIL_COLUMNS: [&str; 7] =
     ["tags", "checks_passed", "checks_failed", "checks", "metric", "kind", "unit"];
 
-/// Limits how much of an existing file is read to recognize its header.
-const HEADER_BYTES_MAX: u64 = 1 << 10;
-
 #[derive(Debug, thiserror::Error)]
-#[error("cannot read `{path}`: {source}")]
-struct UnreadableFile {
-    path: String,
-    source: io::Error,
+enum AppendError {
+    #[error("cannot read `{path}`: {source}")]
+    Unreadable { path: String, source: io::Error },
+    #[error("cannot append to `{0}`, because it has other columns; choose another file")]
+    OtherColumns(String),
 }
 
-fn open(path: &str) -> Result<OutputParts, UnreadableFile> {
+fn open(path: &str) -> Result<OutputParts, AppendError> {
     // An earlier test may have written the header already.
     let has_header = !is_device(Path::new(path))
         && std::fs::metadata(path).is_ok_and(|metadata| metadata.len() > 0);
-    let layout = if has_header {
-        read_layout(path).map_err(|source| UnreadableFile { path: path.to_owned(), source })?
-    } else {
-        Layout::Full
-    };
+    if has_header {
+        let is_own = has_own_header(path)
+            .map_err(|source| AppendError::Unreadable { path: path.to_owned(), source })?;
+        if !is_own {
+            return Err(AppendError::OtherColumns(path.to_owned()));
+        }
+    }
 
-    let csv = Csv { layout, has_header, has_warned: false };
-    Ok(OutputParts { format: Box::new(csv), transport: Transport::file(path) })
+    Ok(OutputParts { format: Box::new(Csv { has_header }), transport: Transport::file(path) })
 }
 
-#[derive(PartialEq)]
-enum Layout {
-    /// The file has only the [`BASIC_COLUMNS`]. Longer rows would make it unreadable.
-    Basic,
-    Full,
+fn columns() -> Vec<&'static str> {
+    [BASIC_COLUMNS.as_slice(), &DETAIL_COLUMNS, &STATISTICS].concat()
 }
 
-fn read_layout(path: &str) -> io::Result<Layout> {
+fn has_own_header(path: &str) -> io::Result<bool> {
+    /// Far more than the header has, so that a file without lines is not read whole.
+    const LINE_BYTES_MAX: u64 = 1 << 10;
+
     let mut header = Vec::new();
-    BufReader::new(File::open(path)?.take(HEADER_BYTES_MAX)).read_until(b'\n', &mut header)?;
-
-    let is_basic = header.trim_ascii_end() == BASIC_COLUMNS.join(",").as_bytes();
-    Ok(if is_basic { Layout::Basic } else { Layout::Full })
+    BufReader::new(File::open(path)?.take(LINE_BYTES_MAX)).read_until(b'\n', &mut header)?;
+    Ok(header.trim_ascii_end() == columns().join(",").as_bytes())
 }
 
 struct Csv {
-    layout: Layout,
     has_header: bool,
-    has_warned: bool,
 }
 
 impl Format for Csv {
@@ -92,10 +87,7 @@ impl Format for Csv {
 
     /// Returns the rows of one second as one message, which the transport appends to the file.
     fn encode(&mut self, batch: &Batch) -> Vec<Vec<u8>> {
-        let columns = match self.layout {
-            Layout::Basic => BASIC_COLUMNS.to_vec(),
-            Layout::Full => [BASIC_COLUMNS.as_slice(), &DETAIL_COLUMNS, &STATISTICS].concat(),
-        };
+        let columns = columns();
 
         let mut text = String::new();
         if !self.has_header {
@@ -106,30 +98,10 @@ impl Format for Csv {
         // Each row is a JSON object for a step, the load of a datacenter, or a metric.
         // Late data appends another row for the same second, which supersedes the earlier row.
         for row in rows::from_batch(batch) {
-            if self.layout == Layout::Basic {
-                self.warn_once_of_lost_details(&row);
-                // The basic columns have room for neither the name nor the values of a metric.
-                if row.get("metric").is_some() {
-                    continue;
-                }
-            }
-
             let fields: Vec<String> = columns.iter().map(|column| field(&row, column)).collect();
             text.push_str(&(fields.join(",") + "\n"));
         }
         vec![text.into_bytes()]
-    }
-}
-
-impl Csv {
-    fn warn_once_of_lost_details(&mut self, row: &Value) {
-        let mut missing_columns = DETAIL_COLUMNS.iter().chain(&STATISTICS);
-        if !self.has_warned && missing_columns.any(|column| !field(row, column).is_empty()) {
-            self.has_warned = true;
-            tracing::warn!(
-                "the live-csv file has no columns for tags, checks, and metrics; start a new one"
-            );
-        }
     }
 }
 

@@ -168,14 +168,13 @@ fn a_request_as_editors_save_it_goes_to_its_url() {
 }
 
 #[test]
-fn a_live_csv_of_an_earlier_release_gets_no_longer_rows() {
+fn a_live_csv_is_not_appended_to_a_file_with_other_columns() {
     let directory = tempfile::tempdir().unwrap();
-    let header = "at,run,test,step,datacenter,requests,failed,p50_ms,p95_ms,p99_ms,max_ms,vus,busy_share,lag_ms\n";
-    let batch = tagged(&["w/a"]).add(&detailed_window(0, &[("w/a", 4)])).remove(0);
+    let path = request_file(&directory, "name,password\nann,1\n");
 
-    let rows = encode("live-csv", &request_file(&directory, header), &[batch]);
+    let Err(error) = (crate::destinations::csv::OUTPUT.open)(&path) else { panic!("it opens") };
 
-    assert_eq!(rows.lines().map(|row| row.split(',').count()).collect::<Vec<_>>(), [14, 14]);
+    assert!(error.to_string().contains("it has other columns"), "{error}");
 }
 
 #[test]

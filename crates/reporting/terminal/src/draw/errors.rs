@@ -22,8 +22,7 @@ type Widths = [usize; TITLES.len()];
 
 /// Renders as many errors as fit into `room` lines, each with a recent example below it.
 pub(super) fn error_panel(view: &LiveView, width: usize, room: usize) -> Vec<Line<'static>> {
-    let mut errors =
-        if view.errors.is_empty() { errors_by_outcome(view) } else { view.errors.clone() };
+    let mut errors = view.errors.clone();
     if errors.is_empty() {
         return vec![styled_line(" no failed requests", GOOD)];
     }
@@ -51,28 +50,6 @@ pub(super) fn error_panel(view: &LiveView, width: usize, room: usize) -> Vec<Lin
         lines.extend(entry);
     }
     lines
-}
-
-/// A gate of an earlier release counts failures only by outcome, and does not report their times.
-fn errors_by_outcome(view: &LiveView) -> Vec<ErrorSummary> {
-    let mut errors = Vec::new();
-    for step in &view.steps {
-        for (outcome, failed) in &step.failures {
-            let example = view
-                .examples
-                .iter()
-                .rfind(|example| example.step == step.name && example.outcome == *outcome);
-            errors.push(ErrorSummary {
-                step: step.name.clone(),
-                cause: outcome.clone(),
-                count: *failed,
-                fraction: *failed as f64 / step.requests.max(1) as f64,
-                recent_example: example.map(|example| example.error.clone()).unwrap_or_default(),
-                ..ErrorSummary::default()
-            });
-        }
-    }
-    errors
 }
 
 fn cells(error: &ErrorSummary) -> Cells {

@@ -94,7 +94,6 @@ fn elapsed_text(view: &LiveView) -> String {
 
 /// The running workflows; if there are none, the one that is about to start, or else the first.
 fn current_workflows(view: &LiveView) -> String {
-    let running = view.workflows.iter().filter(|(_, state)| state == "running");
     let running: Vec<String> = running.map(|(name, _)| plain(name)).collect();
     if !running.is_empty() {
         return format!("   {} ▸ running", running.join(", "));
@@ -152,13 +151,10 @@ pub(super) fn iteration_rates(view: &LiveView) -> Vec<String> {
     }
 
     let planned = format!("(planned {})", rate(view.planned_rate));
-    let running = view.workflows.iter().filter(|(_, state)| state == "running").count();
     match view.arrival_iteration_rate {
         Some(actual) if actual < view.iteration_rate => {
             vec![total, format!("rate workflows {} {planned}", live_rate(view, actual))]
         }
-        // A gate of an earlier release does not say which workflows the iterations belong to.
-        None if running > 1 => vec![total],
         Some(_) | None => vec![format!("{total} {planned}")],
     }
 }

@@ -284,15 +284,6 @@ fn each_cause_has_its_own_row_and_a_recent_example() {
 }
 
 #[test]
-fn errors_from_an_older_gate_are_listed_by_outcome() {
-    let view = LiveView { errors: Vec::new(), ..view() };
-
-    let shown = words(&State { panel: Panel::Errors, view: Some(view), ..state() });
-
-    assert!(shown.contains("browse/pay http_5xx 1,164 3.9 % - - example: HTTP/1.1 503"), "{shown}");
-}
-
-#[test]
 fn errors_that_do_not_fit_are_counted() {
     let view = LiveView { errors: vec![pay_error("HTTP 500", 1, "oops"); 50], ..view() };
 
