@@ -69,7 +69,7 @@ pub(crate) struct CapacityArgs {
     #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = parse_trial_length)]
     trial: Duration,
     /// Warm-up time to exclude from each trial. It is extended for long iterations. If the test
-    /// sets `warmup`, that value is the default [default: 2s]
+    /// sets `warmup`, that value is the default; also --warmup [default: 2s]
     #[arg(long, alias = "warmup", value_name = "DURATION", value_parser = values::duration)]
     warm_up: Option<Duration>,
     /// Also find the step that limits the target, by repeating an overload with one step left out

@@ -19,7 +19,7 @@ use crate::flags::values;
   hyperscale target --listen 127.0.0.1:8443 --tls --tls-ca ca.pem")]
 pub(crate) struct TargetArgs {
     /// Address to listen on
-    #[arg(long, alias = "port", value_name = "ADDRESS", default_value = "127.0.0.1:8080",
+    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:8080",
           value_parser = values::local_address, env = "HYPERSCALE_TARGET_LISTEN")]
     pub(crate) listen: SocketAddr,
     /// Serve HTTPS with a new self-signed certificate

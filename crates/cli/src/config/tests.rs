@@ -363,7 +363,7 @@ fn flags_of_our_own_are_not_among_those_of_scripts() {
 
 #[test]
 fn a_bare_port_means_loopback() {
-    for flag in ["--listen=8081", "--port=8081", "--listen=:8081", "--listen=127.0.0.1:8081"] {
+    for flag in ["--listen=8081", "--listen=:8081", "--listen=127.0.0.1:8081"] {
         let crate::commands::Command::Target(target) = parsed(&["target", flag], &[]).args.command
         else {
             panic!("no target");

@@ -55,7 +55,7 @@ pub(crate) struct LoadArgs {
     #[arg(long, short = 'b', alias = "data", value_name = "TEXT|@FILE")]
     pub(crate) body: Option<String>,
     /// Credentials for basic authentication when you test a URL. You can also put them in the URL
-    #[arg(long, short = 'a', aliases = ["user", "basic-auth"], value_name = "USER:PASSWORD")]
+    #[arg(long, short = 'a', alias = "user", value_name = "USER:PASSWORD")]
     pub(crate) auth: Option<String>,
     /// Run one iteration of each workflow with one VU, and fail on any error. This replaces the
     /// load and the thresholds of the test
