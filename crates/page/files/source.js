@@ -142,7 +142,7 @@ export const submit = (draft, key) => act("tests/run", { ...draft, key });
 
 // ---- The cluster ----
 
-const WELL = ["healthy", "busy"]; // Busy has no free core, which is no trouble.
+const WELL = ["healthy", "busy", "idle"]; // Neither a lack of free cores nor of workers is trouble.
 
 function healthOf(places) {
   const ill = places.filter(({ health }) => !WELL.includes(health)),

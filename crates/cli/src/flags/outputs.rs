@@ -52,8 +52,8 @@ pub(crate) struct OutputArgs {
 /// The flag for intended differences from a baseline.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct AcceptArgs {
-    /// Allow the compared runs to differ in `steps`, `load`, or `steps,load`. Without this flag,
-    /// such a difference causes exit code 115. `steps` includes their kinds of responses
+    /// Allow the compared runs to differ in `steps`, `responses`, or `load`, separated by commas.
+    /// Without this flag, such a difference causes exit code 115. `steps` includes `responses`
     #[arg(long, value_name = "WHAT", value_delimiter = ',', value_parser = mismatch_kind)]
     pub(crate) accept: Vec<MismatchKind>,
 }
@@ -67,7 +67,7 @@ fn mismatch_kind(text: &str) -> Result<MismatchKind, ValueError> {
     MismatchKind::ALL
         .into_iter()
         .find(|kind| kind.as_str() == text.trim())
-        .ok_or(ValueError::Expected("steps or load"))
+        .ok_or(ValueError::Expected("steps, responses, or load"))
 }
 
 impl OutputArgs {

@@ -358,7 +358,7 @@ impl DatacenterRegistry {
                     free_cores: status.free_cores,
                     health,
                     reason,
-                    is_idle: is_idle(status),
+                    is_idle: health == DatacenterHealth::Idle,
                     rtt_ms: self
                         .federation
                         .get(datacenter)

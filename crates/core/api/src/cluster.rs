@@ -164,7 +164,7 @@ pub struct DatacenterView {
     pub health: DatacenterHealth,
     /// Reason, if the datacenter is not healthy.
     pub reason: Option<String>,
-    /// It has no workers, and nothing else is wrong. Its health is then `busy`.
+    /// Whether its health is `idle`.
     #[serde(default)]
     pub is_idle: bool,
     /// Round-trip time from the gate, in milliseconds.

@@ -11,6 +11,8 @@ pub enum DatacenterHealth {
     Healthy,
     /// It is healthy but has no free core.
     Busy,
+    /// It is healthy but has no workers.
+    Idle,
     /// Most of its managers or workers are unhealthy, or a worker is lost.
     Degraded,
     /// It cannot accept work.
@@ -59,6 +61,7 @@ impl DatacenterHealth {
         match self {
             Self::Healthy => "healthy",
             Self::Busy => "busy",
+            Self::Idle => "idle",
             Self::Degraded => "degraded",
             Self::Unhealthy => "unhealthy",
         }

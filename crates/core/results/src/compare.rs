@@ -203,7 +203,7 @@ impl Comparison {
 
 /// Accepts that the runs differ in these ways. What they have in common then decides.
 pub fn accept(comparison: &mut Comparison, kinds: &[MismatchKind]) {
-    if !comparison.mismatches.iter().any(|mismatch| kinds.contains(&mismatch.kind)) {
+    if !comparison.mismatches.iter().any(|mismatch| mismatch.kind.is_among(kinds)) {
         return;
     }
 
@@ -212,7 +212,7 @@ pub fn accept(comparison: &mut Comparison, kinds: &[MismatchKind]) {
         comparison.inconclusive = None;
     }
     for mismatch in &mut comparison.mismatches {
-        mismatch.is_accepted |= kinds.contains(&mismatch.kind);
+        mismatch.is_accepted |= mismatch.kind.is_among(kinds);
     }
     conclude(comparison);
 }

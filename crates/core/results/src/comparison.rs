@@ -30,7 +30,6 @@ pub struct Comparison {
     pub inconclusive: Option<String>,
     /// The share by which a latency may grow: as given, or the largest that the noise of a step led
     /// to.
-    #[serde(default = "unstated_tolerance")]
     pub tolerance: f64,
     /// Other differences between the runs, such as labels, duration, or cores.
     pub conditions: Vec<String>,
@@ -70,29 +69,34 @@ pub struct Mismatch {
 #[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 pub enum MismatchKind {
-    /// A step, a check, or a metric is in only one run, or a step got another kind of response.
+    /// A step, a check, or a metric is in only one run.
     Steps,
+    /// A step got another kind of response.
+    Responses,
     /// The load or the warm-up differs.
     Load,
 }
 
 impl MismatchKind {
     /// All kinds.
-    pub const ALL: [Self; 2] = [Self::Steps, Self::Load];
+    pub const ALL: [Self; 3] = [Self::Steps, Self::Responses, Self::Load];
 
     /// The value of `--accept` for it.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Steps => "steps",
+            Self::Responses => "responses",
             Self::Load => "load",
         }
     }
-}
 
-/// The tolerance of gates before 0.2.0, which do not report it.
-const fn unstated_tolerance() -> f64 {
-    0.05
+    /// Whether a user who accepts these kinds accepts this one. A changed step may well get other
+    /// responses, so `steps` includes `responses`.
+    #[must_use]
+    pub fn is_among(self, accepted: &[Self]) -> bool {
+        accepted.contains(&self) || (self == Self::Responses && accepted.contains(&Self::Steps))
+    }
 }
 
 /// Change of one metric between two runs.

@@ -177,7 +177,6 @@ fn problem_suffix(datacenter: &LedDatacenterView) -> String {
     let stale = if view.is_fresh { "" } else { "  NO NEW WORK" };
     let health = match (view.health, &view.reason) {
         (DatacenterHealth::Healthy, _) | (_, None) => String::new(),
-        (_, Some(reason)) if view.is_idle => format!("  idle: {reason}"),
         (health, Some(reason)) => format!("  {}: {reason}", health.as_str()),
     };
     format!("{reachability}{stale}{health}")

@@ -6,14 +6,13 @@ use hyperscale_wire::{DatacenterStatus, NodeState, NodeStatus};
 /// The health of a datacenter according to its leader, which has a quorum.
 pub(super) fn health_of(status: &DatacenterStatus) -> (DatacenterHealth, Option<String>) {
     if is_idle(status) {
-        // Clients of earlier releases know no other value for an intact datacenter without workers.
-        return (DatacenterHealth::Busy, Some("it has no workers".to_owned()));
+        return (DatacenterHealth::Idle, Some("it has no workers".to_owned()));
     }
     DatacenterHealth::of(&counts_of(status))
 }
 
 /// Whether a datacenter is healthy, except that it has been scaled to zero workers.
-pub(super) fn is_idle(status: &DatacenterStatus) -> bool {
+fn is_idle(status: &DatacenterStatus) -> bool {
     let counts = counts_of(status);
     let with_one = DatacenterCounts { workers: 1, workers_healthy: 1, free_cores: 1, ..counts };
     counts.workers == 0 && DatacenterHealth::of(&with_one).0 == DatacenterHealth::Healthy

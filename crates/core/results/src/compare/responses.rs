@@ -56,8 +56,7 @@ pub(super) fn changed_responses(
             .or_else(|| size_change(totals));
         if let Some(difference) = difference {
             let text = format!("the responses of {} changed: {difference}", step.name);
-            // Clients of earlier releases could not read a comparison with a new kind of mismatch.
-            let mismatch = mismatch(MismatchKind::Steps, text);
+            let mismatch = mismatch(MismatchKind::Responses, text);
             changed.insert(step.name.clone(), ChangedResponses { mismatch, is_repair });
         }
     }
