@@ -1,6 +1,5 @@
 //! Annotations of runs: notes, their clients' verdicts, and the baseline that a user has set for a test.
 
-use hyperscale_migrate::verdict_in_note;
 use hyperscale_model::{ClientId, JobId, WallTime};
 use hyperscale_results::{Annotation, AnnotationContent, ClientVerdict, JobResult};
 use rusqlite::Error::{FromSqlConversionFailure, ToSqlConversionFailure};
@@ -27,34 +26,15 @@ impl History {
     ///
     /// If the disk is full or broken.
     pub fn annotate(&self, annotation: &Annotation) -> Result<()> {
-        let Annotation { job, by, at, what } = annotation;
+        let Annotation { job, what, .. } = annotation;
         if is_deleted(&self.db(), *job)? {
             return Ok(());
         }
+        if *what == AnnotationContent::Deletion {
+            return self.delete(annotation);
+        }
 
-        let written = as_int(at.as_millis());
-        match what {
-            AnnotationContent::Deletion => return self.delete(annotation),
-            AnnotationContent::Baseline { name } => self.db().execute(
-                "INSERT INTO baselines VALUES (?1, ?2, ?3, ?4) ON CONFLICT DO UPDATE \
-                 SET job = excluded.job, client = excluded.client, written = excluded.written \
-                 WHERE excluded.written >= written",
-                params![name, job.to_string(), by.as_str(), written],
-            )?,
-            AnnotationContent::Note { at_ms, text } => self.db().execute(
-                "INSERT OR IGNORE INTO notes VALUES (?1, ?2, ?3, ?4, ?5)",
-                params![job.to_string(), as_int(*at_ms), text, by.as_str(), written],
-            )?,
-            AnnotationContent::Verdict { at_ms, verdict } => {
-                let json = serde_json::to_string(verdict)
-                    .map_err(|error| ToSqlConversionFailure(error.into()))?;
-                self.db().execute(
-                    "INSERT OR IGNORE INTO verdicts VALUES (?1, ?2, ?3, ?4, ?5)",
-                    params![job.to_string(), as_int(*at_ms), json, by.as_str(), written],
-                )?
-            }
-        };
-
+        insert_annotation(&self.db(), annotation)?;
         self.apply_noted_verdicts(*job)
     }
 
@@ -80,7 +60,7 @@ impl History {
         let notes = query.query_map([job.to_string()], note_from_row)?;
         let mut notes: Vec<_> = notes.collect::<rusqlite::Result<_>>()?;
 
-        // A file of an earlier release lacks the table if it is opened read-only.
+        // A file that is opened read-only keeps its version, which may lack the table.
         if db.table_exists(None, "verdicts")? {
             let mut query =
                 db.prepare(&format!("{SELECT_VERDICTS} WHERE job = ?1 ORDER BY written, verdict"))?;
@@ -91,7 +71,7 @@ impl History {
         Ok(notes)
     }
 
-    /// The verdicts that clients have given for a run, including those in the notes of earlier releases.
+    /// The verdicts that clients have given for a run.
     ///
     /// # Errors
     ///
@@ -99,8 +79,7 @@ impl History {
     pub fn client_verdicts(&self, job: JobId) -> Result<ClientVerdicts> {
         let verdict_of = |Annotation { by, what, .. }| match what {
             AnnotationContent::Verdict { verdict, .. } => Some((by, verdict)),
-            AnnotationContent::Note { text, .. } => Some((by, verdict_in_note(&text)?)),
-            AnnotationContent::Baseline { .. } | AnnotationContent::Deletion => None,
+            _ => None,
         };
         Ok(ClientVerdicts(self.notes(job)?.into_iter().filter_map(verdict_of).collect()))
     }
@@ -145,6 +124,34 @@ impl ClientVerdicts {
         }
         has_changed
     }
+}
+
+/// Stores a note, a verdict, or a baseline. A deletion has [`History::delete`].
+pub(crate) fn insert_annotation(db: &Connection, annotation: &Annotation) -> Result<()> {
+    let Annotation { job, by, at, what } = annotation;
+    let written = as_int(at.as_millis());
+    match what {
+        AnnotationContent::Deletion => return Ok(()),
+        AnnotationContent::Baseline { name } => db.execute(
+            "INSERT INTO baselines VALUES (?1, ?2, ?3, ?4) ON CONFLICT DO UPDATE \
+                 SET job = excluded.job, client = excluded.client, written = excluded.written \
+                 WHERE excluded.written >= written",
+            params![name, job.to_string(), by.as_str(), written],
+        )?,
+        AnnotationContent::Note { at_ms, text } => db.execute(
+            "INSERT OR IGNORE INTO notes VALUES (?1, ?2, ?3, ?4, ?5)",
+            params![job.to_string(), as_int(*at_ms), text, by.as_str(), written],
+        )?,
+        AnnotationContent::Verdict { at_ms, verdict } => {
+            let json = serde_json::to_string(verdict)
+                .map_err(|error| ToSqlConversionFailure(error.into()))?;
+            db.execute(
+                "INSERT OR IGNORE INTO verdicts VALUES (?1, ?2, ?3, ?4, ?5)",
+                params![job.to_string(), as_int(*at_ms), json, by.as_str(), written],
+            )?
+        }
+    };
+    Ok(())
 }
 
 /// Reads all baselines, followed by all notes, verdicts, and deletions.

@@ -17,7 +17,6 @@ impl History {
         db.pragma_update(None, "secure_delete", true)?;
 
         let transaction = begin_write(&mut db)?;
-        transaction.execute_batch(crate::format::ADDITIONS)?;
         let is_new = transaction.execute(
             "INSERT OR IGNORE INTO deletions VALUES (?1, ?2, ?3)",
             params![job, by.as_str(), as_int(at.as_millis())],
@@ -58,7 +57,7 @@ pub(crate) fn all_deletions(db: &Connection) -> rusqlite::Result<Vec<Annotation>
     deletions.collect()
 }
 
-/// A file gets the table with its first deletion at the latest.
+/// A file that is opened read-only keeps its version, which may lack the table.
 fn has_deletions(db: &Connection) -> rusqlite::Result<bool> {
     db.table_exists(None, "deletions")
 }

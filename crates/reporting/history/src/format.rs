@@ -4,22 +4,24 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use hyperscale_model::{Format, JobId, RELEASE};
-use hyperscale_results::JobResult;
+use hyperscale_results::{Annotation, AnnotationContent, JobResult};
 use rusqlite::{Connection, OptionalExtension as _};
 
 use crate::History;
+use crate::annotations::{all_annotations, insert_annotation};
 use crate::error::{HistoryError, Result};
 use crate::run_tables::{insert_run, record_import, test_hash};
 use crate::sql::begin_write;
 
 /// `MIGRATIONS[n]` takes the tables from version `n` to `n + 1`. Released ones never change.
-const MIGRATIONS: [&str; 2] = [include_str!("schema.sql"), include_str!("schema-2.sql")];
+const MIGRATIONS: [&str; 3] =
+    [include_str!("schema.sql"), include_str!("schema-2.sql"), include_str!("schema-3.sql")];
 
-/// Tables that earlier releases can ignore, and that therefore need no new version.
-pub(crate) const ADDITIONS: &str = include_str!("additions.sql");
+/// The first version in which a note is only text.
+const VERSION_WITH_PLAIN_NOTES: u32 = 3;
 
 /// The format of the tables, which the file has in `PRAGMA user_version`.
-pub const HISTORY_FORMAT: Format = Format { name: "the history", version: 2 };
+pub const HISTORY_FORMAT: Format = Format { name: "the history", version: 3 };
 
 const _: () = assert!(HISTORY_FORMAT.version as usize == MIGRATIONS.len());
 
@@ -44,11 +46,27 @@ pub(crate) fn migrate(db: &mut Connection) -> Result<()> {
         for migration in MIGRATIONS.iter().skip(from as usize) {
             transaction.execute_batch(migration)?;
         }
+        if from < VERSION_WITH_PLAIN_NOTES {
+            convert_notes(&transaction)?;
+        }
         transaction.execute("UPDATE format SET written_by = ?1", [RELEASE])?;
         transaction.pragma_update(None, "user_version", HISTORY_FORMAT.version)?;
     }
-    transaction.execute_batch(ADDITIONS)?;
     Ok(transaction.commit()?)
+}
+
+/// Replaces the notes that stood for verdicts. Their runs have these verdicts already.
+fn convert_notes(db: &Connection) -> Result<()> {
+    for note in all_annotations(db)? {
+        if let Some(verdict) = hyperscale_migrate::verdict_in_note(&note.what)
+            && let AnnotationContent::Note { text, .. } = &note.what
+        {
+            let removal = "DELETE FROM notes WHERE job = ?1 AND text = ?2";
+            db.execute(removal, [&note.job.to_string(), text])?;
+            insert_annotation(db, &Annotation { what: verdict, ..note })?;
+        }
+    }
+    Ok(())
 }
 
 type Cause = Box<dyn std::error::Error + Send + Sync>;

@@ -466,13 +466,13 @@ fn a_run_gets_the_verdict_that_its_own_client_notes_before_or_after_it() {
     let verdict = ClientVerdict::worse("main.json", "it is slower");
     let typed = AnnotationContent::Verdict { at_ms: 0, verdict };
     let text = "failed by its baseline: worse than main.json: it is slower".to_owned();
-    let of_earlier_release = AnnotationContent::Note { at_ms: 0, text };
+    let with_same_words = AnnotationContent::Note { at_ms: 0, text };
 
     for (by, what, is_first, outcome) in [
         ("ann", &typed, true, RunOutcome::Failed),
         ("ann", &typed, false, RunOutcome::Failed),
-        ("ann", &of_earlier_release, true, RunOutcome::Failed),
-        ("ann", &of_earlier_release, false, RunOutcome::Failed),
+        ("ann", &with_same_words, true, RunOutcome::Passed),
+        ("ann", &with_same_words, false, RunOutcome::Passed),
         ("bob", &typed, false, RunOutcome::Passed),
     ] {
         let note =
@@ -489,8 +489,28 @@ fn a_run_gets_the_verdict_that_its_own_client_notes_before_or_after_it() {
 
         assert_eq!(history.run(job).unwrap().unwrap().outcome, outcome);
         let thresholds = history.result(job).unwrap().unwrap().summary.thresholds;
-        assert_eq!(thresholds.len(), usize::from(by == "ann"), "once");
+        assert_eq!(thresholds.len(), usize::from(outcome == RunOutcome::Failed), "once");
     }
+}
+
+#[test]
+fn a_note_that_stood_for_a_verdict_in_version_2_becomes_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("history.db");
+    let job = JobId::from_parts(NOW, 0);
+    let verdict = ClientVerdict::worse("main.json", "it is slower");
+    let annotation = |what| Annotation { job, by: "ann".into(), at: WallTime(NOW), what };
+    let note = |text: &str| annotation(AnnotationContent::Note { at_ms: 7, text: text.to_owned() });
+    let old = History::open(&path).unwrap();
+    for text in ["cold cache", &verdict.event_text()] {
+        old.annotate(&note(text)).unwrap();
+    }
+    old.db().execute_batch("DROP TABLE verdicts; PRAGMA user_version = 2").unwrap();
+
+    let migrated = History::open(&path).unwrap();
+
+    let converted = annotation(AnnotationContent::Verdict { at_ms: 7, verdict });
+    assert_eq!(migrated.notes(job).unwrap(), [note("cold cache"), converted]);
 }
 
 #[test]

@@ -1,3 +1,5 @@
+-- Some files of version 2 have these tables already.
+
 -- What the client of a run has added to its verdict, as JSON. It may be there before the run.
 CREATE TABLE IF NOT EXISTS verdicts (
   job TEXT NOT NULL, at INTEGER NOT NULL, verdict TEXT NOT NULL, client TEXT NOT NULL, written INTEGER NOT NULL,
