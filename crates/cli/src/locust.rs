@@ -181,7 +181,7 @@ pub(crate) fn require_own_verdict(
     } else {
         OwnVerdict::Awaited
     };
-    plan.stated_policies = Some(Policies { own_verdict: Some(own_verdict), ..plan.policies() });
+    plan.policies.own_verdict = Some(own_verdict);
 }
 
 pub(crate) fn all_cores() -> u32 {

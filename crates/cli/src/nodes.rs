@@ -43,8 +43,13 @@ pub(crate) fn local_capabilities() -> Capabilities {
 /// Returns what a worker with [`CONFINED_RUNTIMES`] can run at this moment.
 pub(crate) fn confined_capabilities() -> Capabilities {
     static OF_BUILD: LazyLock<Capabilities> = LazyLock::new(|| {
-        let mut supported = hyperscale_yaml::supported_capabilities(hyperscale_protocols::ALL);
-        supported.merge(&hyperscale_k6::supported_capabilities());
+        let mut supported = Capabilities::all();
+        supported.remove(Capabilities::PYTHON);
+        for protocol in hyperscale_protocols::ALL.0 {
+            if protocol.unavailable_reason().is_some() {
+                supported.remove(&format!("step.{}", protocol.name()));
+            }
+        }
         if !cfg!(feature = "http3") {
             supported.remove_feature("http3");
         }
@@ -96,108 +101,5 @@ mod tests {
 
             assert_eq!(feature.map(hyperscale_model::built_without), Some(reason));
         }
-    }
-
-    #[test]
-    fn only_entries_that_earlier_releases_lack_keep_tests_from_their_workers() {
-        let supported = capabilities();
-
-        // A new key, choice, function, or module appears here by itself. Add its name.
-        let mut added = vec![
-            #[cfg(feature = "ntlm")]
-            "auth.ntlm",
-            "bandwidth.download",
-            "bandwidth.upload",
-            "browser_action.frame",
-            "browser_action.upload",
-            "capture.header=regex",
-            "certificate.cert",
-            "certificate.hosts",
-            "certificate.key",
-            "certificate.password",
-            "check.openapi",
-            "check.operation",
-            "check.schema",
-            "data.batch",
-            "data.lines",
-            "defaults.pause",
-            "defaults.send_credentials_to",
-            "env.public",
-            "function.escape",
-            "function.merge",
-            "function.pad_left",
-            "function.random_string=alphabet",
-            "function.redirected",
-            "function.set_at",
-            "function.shuffle",
-            "function.time_add",
-            "function.time_millis",
-            "function.time_parse",
-            "function.without",
-            "http.min_connections",
-            "http.referer",
-            "lifecycle.max_duration",
-            "lifecycle.steps",
-            "lifecycle.tags",
-            "load.directed",
-            "mcp.revision",
-            "mcp.revision=2025-11-25",
-            "mcp.revision=2026-07-28",
-            "module.k6/x/dotenv",
-            "module.k6/x/faker",
-            "nats.servers",
-            "net.bandwidth",
-            "net.no_proxy",
-            "net.origins",
-            "observe.database",
-            "observe.prometheus",
-            "observed_database.every",
-            "observed_database.name",
-            "observed_database.url",
-            "observed_prometheus.bearer",
-            "observed_prometheus.every",
-            "observed_prometheus.name",
-            "observed_prometheus.queries",
-            "observed_prometheus.select",
-            "observed_prometheus.tenant",
-            "observed_prometheus.url",
-            "output.errors",
-            "output.failures",
-            "output.stages",
-            "output.steps",
-            "part.template",
-            "pause.every",
-            "pause.until",
-            "save.file",
-            "save.values",
-            "scrape.name",
-            "step.on_error",
-            "step.on_error=abort",
-            "step.on_error=continue",
-            "step.on_error=end-iteration",
-            "step.on_error=end-vu",
-            "step.page",
-            "step.resources=exclude",
-            "step.save",
-            "step.stop=session",
-            "step.stop=test",
-            "step.template",
-            "test.setup",
-            "test.teardown",
-            "threshold.server",
-            "tls.certs",
-            "tls.ciphers",
-            "tls.max=1.0",
-            "tls.max=1.1",
-            "tls.min=1.0",
-            "tls.min=1.1",
-            "tls.password",
-            "workflow.bandwidth",
-            "workflow.graceful_stop=long",
-        ];
-        if !hyperscale_net::HAS_OPENSSL {
-            added.retain(|name| !name.starts_with("tls.min=") && !name.starts_with("tls.max="));
-        }
-        assert_eq!(Vec::from_iter(supported.newer_than_baseline()), added);
     }
 }

@@ -72,7 +72,7 @@ pub use differences::{Difference, Differences};
 pub use host::{Host, HostError, InstanceInfo, Kind, Level, ScenarioInfo, VuPosition};
 #[cfg(fuzzing)]
 pub use json_path::compare_with_libraries;
-pub use library::{built_in_modules, is_built_in};
+pub use library::is_built_in;
 pub use program::{Limits, LoadError, Program};
 pub use realm::RealmError;
 pub use sealing::{Sealed, open_sealed};

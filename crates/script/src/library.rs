@@ -197,11 +197,6 @@ pub fn is_built_in(name: &str) -> bool {
     file_of(name).is_some()
 }
 
-/// Returns the names of all modules that workers have.
-pub fn built_in_modules() -> impl Iterator<Item = &'static str> {
-    MODULES.iter().map(|(name, _)| *name)
-}
-
 pub(crate) fn file_of(module: &str) -> Option<&'static str> {
     MODULES.iter().find(|(name, _)| *name == module).map(|(_, file)| *file)
 }

@@ -71,7 +71,7 @@ pub(crate) fn plan(target: &Target, (from, to): (f64, f64), seconds: f64) -> Pla
         scripts: Vec::new(),
         thresholds: vec![Threshold::of(BuiltIn::Failed, share, less, 0.01, "failed < 1%")],
         run: Default::default(),
-        stated_policies: None,
+        policies: Default::default(),
         needs: Default::default(),
         source: None,
         invocation: Default::default(),

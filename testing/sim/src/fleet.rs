@@ -9,7 +9,7 @@ use crate::random::{between, one_of};
 
 /// The capabilities that only some workers have.
 pub(crate) const OPTIONAL: [&str; 4] =
-    [Capabilities::PYTHON, Capabilities::BROWSER, "step.kafka", Capabilities::LONG_GRACEFUL_STOP];
+    [Capabilities::PYTHON, Capabilities::BROWSER, "step.kafka", Capabilities::SQL];
 
 /// The distribution of a world's workers. By default, they are all alike.
 #[derive(Debug, Clone, Copy, Default)]
@@ -18,7 +18,6 @@ pub(crate) struct Fleet {
     /// Probability that a worker has any one capability.
     capable: f64,
     preparation_max_ms: u64,
-    runs_directed_loads: bool,
 }
 
 /// What one worker can do.
@@ -36,12 +35,7 @@ impl Fleet {
         skip_draw(random);
         let preparation_max_ms = one_of(random, &[0, 2_000, 6_000]);
 
-        Self { seed, capable, preparation_max_ms, runs_directed_loads: false }
-    }
-
-    /// Gives all workers the capability for directed loads.
-    pub(crate) const fn with_directed_loads(self) -> Self {
-        Self { runs_directed_loads: true, ..self }
+        Self { seed, capable, preparation_max_ms }
     }
 
     /// The profile of a worker. It depends only on its ID, so workers that join later have one too.
@@ -49,9 +43,7 @@ impl Fleet {
         let mut random = SplitMix::new(self.seed ^ worker.0);
         skip_draw(&mut random);
 
-        let directed = self.runs_directed_loads.then_some(Capabilities::DIRECTED);
-        let capabilities =
-            OPTIONAL.into_iter().filter(|_| random.chance(self.capable)).chain(directed).collect();
+        let capabilities = OPTIONAL.into_iter().filter(|_| random.chance(self.capable)).collect();
         let preparation_ms =
             between(&mut random, self.preparation_max_ms / 3, self.preparation_max_ms);
 

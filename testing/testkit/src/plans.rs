@@ -47,7 +47,7 @@ pub fn plan(workflows: Vec<Workflow>) -> Plan {
         scripts: Vec::new(),
         thresholds: Vec::new(),
         run: Default::default(),
-        stated_policies: None,
+        policies: Default::default(),
         needs: Default::default(),
         source: None,
         invocation: None,

@@ -17,7 +17,7 @@ use crate::connections::Peer;
 use crate::limits::RateLimitKey;
 use crate::operations::Operation;
 use crate::tokens::Authenticator;
-use crate::{Api, Caller, body, server};
+use crate::{Api, Caller, body, release, server};
 
 /// Middleware that runs the handler of an admitted request, and counts every response.
 pub(crate) async fn guard(
@@ -67,6 +67,10 @@ impl Api {
                 None => RateLimitKey::Address(address),
             };
             self.check_rate_limit(key, operation.id)?;
+        }
+        // Anyone must be able to stop the load, whatever their release.
+        if operation.is_limited {
+            release::check_client(request.headers())?;
         }
         // Requiring JSON keeps other websites from posting through a user's browser.
         if operation.method == "post" {

@@ -22,7 +22,6 @@ use hyperscale_results::{Annotation, JobResult, RunOutcome, notes_as_events};
 use hyperscale_wire::StopMode;
 
 use crate::query::is_set;
-use crate::submitted::MigratedPlan;
 use crate::{Access, Api, Caller, body, metrics_response};
 
 type HandlerResult = Result<Response, Problem>;
@@ -49,7 +48,7 @@ pub(crate) fn unexpected_reply() -> Problem {
     Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", message)
 }
 
-/// Submits a test that the client has compiled, possibly with an earlier release.
+/// Submits a test that the client has compiled.
 pub(crate) async fn submit(
     State(api): State<Api>,
     Extension(Caller { client, .. }): Extension<Caller>,
@@ -58,13 +57,19 @@ pub(crate) async fn submit(
     let limits = &api.shared.limits;
     // The reservation lasts until the gate has accepted or rejected the submission.
     let (submission, _reservation) =
-        body::read_large::<Submission<MigratedPlan>>(request, limits, &api.budget).await?;
-    let Some(Submission { key, plan: MigratedPlan(plan), blobs, secrets }) = submission else {
+        body::read_large::<Submission<Box<serde_json::value::RawValue>>>(
+            request,
+            limits,
+            &api.budget,
+        )
+        .await?;
+    let Some(Submission { key, plan, blobs, secrets }) = submission else {
         let message = "the body is empty; expected a submission in JSON";
         return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-body", message));
     };
 
-    // The gate validates the rest of the plan, but it does not know the protocols.
+    let plan = crate::release::read_plan(&plan)?;
+    // The validation of a plan does not know the protocols.
     hyperscale_protocol_http::check(&plan).map_err(|problem| {
         let message = format!("the plan is invalid: {problem}");
         Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "bad-plan", &message)

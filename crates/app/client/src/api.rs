@@ -10,7 +10,8 @@ use hyper::body::{Bytes, Incoming};
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, Response, StatusCode};
 use hyperscale_api::{
-    Directive, GATE_DNS_NAME, GATES_HEADER, JobView, Note, OUTDATED_HEADER, Problem,
+    Directive, GATE_DNS_NAME, GATES_HEADER, JobView, Note, OUTDATED_HEADER, PLAN_FORMAT_HEADER,
+    Problem,
 };
 use hyperscale_model::JobId;
 use hyperscale_net::tls_files::TlsFile;
@@ -374,7 +375,8 @@ impl Api {
             .method(method)
             .uri(format!("/api/v1{path}"))
             .header(HOST, host)
-            .header(CONTENT_TYPE, "application/json");
+            .header(CONTENT_TYPE, "application/json")
+            .header(PLAN_FORMAT_HEADER, hyperscale_plan::PLAN_FORMAT);
         // The address is that of the connection, because `localhost` can lead to another server. The
         // file is read each time, because a gate creates a new token when it restarts.
         let peer = stream.peer().address;

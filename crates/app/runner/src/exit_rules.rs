@@ -104,8 +104,8 @@ fn as_in_locust(own: Exit, JobResult { plan, summary, .. }: &JobResult, end: Loc
     // Like thresholds, a load with an arrival rate is something that Locust lacks.
     let has_rate = plan.workflows.iter().any(|workflow| workflow.load.peak_rate().is_some());
     // Only Locust's runner knows when a shape would have ended.
-    let may_have_own_end = !plan.policies().runs_until_stopped
-        || (plan.policies().needs_director && !end.has_endless_shape);
+    let may_have_own_end = !plan.policies.runs_until_stopped
+        || (plan.policies.needs_director && !end.has_endless_shape);
     // These are load or metrics that the generator or the cluster has lost, and not the target.
     let has_own_losses = summary.has_lost_own_load(max_missing(plan));
 

@@ -7,7 +7,6 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use hyperscale_migrate::ReadError;
-use hyperscale_model::Outcome;
 use hyperscale_results::compare::ComparedRun;
 use hyperscale_results::{JobResult, Latency, SUMMARY_SCHEMA, Summary};
 use hyperscale_system::files::open_input;
@@ -145,11 +144,7 @@ fn parse(bytes: &[u8]) -> Result<StoredRun, ResultFileError> {
         if schema > SUMMARY_SCHEMA {
             return Err(ResultFileError::Newer(schema));
         }
-        // `from_str` would make serde compile a second copy of the code that reads a summary.
-        let mut summary = with_failure_counts(serde_json::from_slice(text.as_bytes())?);
-        hyperscale_migrate::restore_client_part(&mut summary);
-        hyperscale_migrate::hide_in_summary(&mut summary);
-        StoredRun::Summary(summary.into())
+        StoredRun::Summary(hyperscale_migrate::summary_from_json(text.as_bytes())?.into())
     } else if has("root_group") {
         return Err(ResultFileError::Other("a summary in the format of k6"));
     } else if has("headline") {
@@ -192,17 +187,6 @@ fn top_level_keys(text: &str) -> Result<BTreeMap<String, IgnoredAny>, ResultFile
         (Err(error), _) if error.is_eof() => Err(ResultFileError::Truncated),
         (Err(error), _) | (_, Some(Err(error))) => Err(ResultFileError::Syntax(error)),
     }
-}
-
-/// Summaries of the first release count failures only by outcome.
-fn with_failure_counts(mut summary: Summary) -> Summary {
-    let steps = summary.steps.iter_mut().map(|step| &mut step.totals);
-    for totals in steps.chain([&mut summary.totals]) {
-        let failures = Outcome::ALL.into_iter().filter(|outcome| outcome.is_failure());
-        let failures = failures.filter_map(|outcome| totals.outcomes.get(outcome.as_str()));
-        totals.failed = totals.failed.max(failures.fold(0, |sum, count| count.saturating_add(sum)));
-    }
-    summary
 }
 
 /// Rejects metrics that no run can produce, such as percentiles that are out of order.

@@ -9,7 +9,7 @@ use crate::console::print::say;
 /// Prints a line for each workflow whose iterations are multiplied by its VUs.
 pub(crate) fn announce(plan: &Plan) {
     // Scripts and locustfiles have no `total` to point to.
-    let policies = plan.policies();
+    let policies = plan.policies;
     if policies.records_own_metrics || policies.iterations_are_tasks {
         return;
     }

@@ -34,7 +34,7 @@ impl Printer {
     /// requests while it runs.
     pub(super) fn new(plan: Plan, only: Option<&str>, is_colored: bool) -> Result<Self, Failure> {
         if let Some(only) = only
-            && !plan.policies().names_requests_at_run_time
+            && !plan.policies.names_requests_at_run_time
             && !plan.steps.iter().any(|step| is_named(&step.name, only))
         {
             let names = plan.steps.iter().map(|step| step.name.as_str());
@@ -100,7 +100,7 @@ impl Printer {
 
     /// Returns the name from the plan, unless the test's code names each request (in `entry.part`).
     fn step_name(&self, entry: &RequestEntry) -> String {
-        let is_named_by_code = self.plan.policies().names_requests_at_run_time;
+        let is_named_by_code = self.plan.policies.names_requests_at_run_time;
         let part = if is_named_by_code { entry.part.as_deref() } else { None };
         self.plan.names().step_or_part(entry.step, part)
     }

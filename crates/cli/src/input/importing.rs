@@ -268,7 +268,7 @@ pub(crate) async fn verify_existing_test(
     let imported = translate(&input, flags, &[])?;
 
     // Steps are matched with the recording by their names. A test that was imported with
-    // `--no-forms`, or by an earlier release, has other names than the default import.
+    // `--no-forms` has other names than the default import.
     if imported.report.format == Format::Har {
         let plain_flags = ImportFlags { no_forms: true, ..flags.clone() };
         let plain_import = translate(&input, &plain_flags, &[])?;

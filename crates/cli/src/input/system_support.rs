@@ -14,12 +14,8 @@ use crate::nodes::local_capabilities;
 pub(crate) fn check_local_worker(test: &Compiled) -> Result<(), Failure> {
     check_system(test).map_err(Failure::invalid)?;
 
-    let supported = local_capabilities();
-    if let Some(missing) = test.plan.needs.names().find(|name| !supported.contains(name)) {
-        return Err(Failure::invalid(match Capabilities::feature_for(missing) {
-            Some(feature) => built_without(feature),
-            None => format!("the test uses `{missing}`, which this build does not support"),
-        }));
+    if let Some(feature) = local_capabilities().missing_feature(&test.plan.needs) {
+        return Err(Failure::invalid(built_without(feature)));
     }
 
     if let Some(exit) = exit_without_browser(test)

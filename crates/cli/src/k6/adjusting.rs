@@ -19,7 +19,7 @@ pub(super) fn compile_adjusted(
 
     let plan = &mut compiled.plan;
     if args.rate.is_some() {
-        plan.stated_policies = Some(Policies { reuses_idle_vus: true, ..plan.policies() });
+        plan.policies.reuses_idle_vus = true;
     }
     if args.smoke && !args.script.no_thresholds {
         plan.thresholds = script.smoke_thresholds();

@@ -3,7 +3,7 @@
 //! The fingerprint covers the CA's signature, and anyone can turn an ECDSA signature into a second
 //! valid one. The holder of a revoked certificate could thus change its fingerprint, so a line also
 //! has the hash of the signed content. The hash of the public key covers the certificate's renewals.
-//! Older releases write and read only the first words.
+//! A stored line may have only the fingerprint and the path.
 
 use std::path::{Path, PathBuf};
 

@@ -29,7 +29,7 @@ impl Gate {
 
         // The latest baseline must win, even if the previous one came from a gate with a fast
         // clock.
-        let earlier = self.state.marks.iter().filter(|annotation| {
+        let earlier = self.state.annotations.iter().filter(|annotation| {
             matches!(what, AnnotationContent::Baseline { .. }) && annotation.what == what
         });
         let at = earlier
@@ -70,7 +70,7 @@ impl Gate {
 
     /// Applies the annotations of a snapshot, which may be new to this gate.
     pub(crate) fn apply_annotations(&mut self) {
-        let annotations = self.state.marks.clone();
+        let annotations = self.state.annotations.clone();
         for annotation in &annotations {
             self.on_annotated(annotation);
         }

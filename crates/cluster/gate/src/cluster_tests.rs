@@ -917,7 +917,7 @@ fn prg_03_updates_from_a_previous_owner_are_not_forwarded() {
     let incarnation = Incarnation(cluster.incarnations[&owner]);
     let ended = crate::state::Entry::SessionEnded { gate: owner, incarnation, has_left: false };
     let (by, proposal) = ((other, incarnation), hyperscale_model::ProposalId(1_000));
-    let ended = crate::ProposedEntry { by, proposal, entry: std::borrow::Cow::Owned(ended) };
+    let ended = crate::ProposedEntry::new(by, proposal, &ended);
     cluster.log.push(hyperscale_wire::encode_value(&ended).unwrap());
     cluster.catch_up(other);
     assert_ne!(cluster.gates[&other].state().jobs[&job].gate, owner);

@@ -33,7 +33,8 @@ impl Gate {
             self.proposals.note_committed(proposal);
         }
 
-        let ProposedEntry { by, proposal, entry } = match decode_value(bytes) {
+        let ProposedEntry { by, proposal, entry, .. } = match hyperscale_migrate::gate_entry(bytes)
+        {
             Ok(proposed) => proposed,
             Err(error) => return self.halt(Some(index), &error),
         };
@@ -239,7 +240,7 @@ impl Gate {
 
     /// Replaces the state by a snapshot, and catches up on the effects of the skipped entries.
     pub(crate) fn restore_snapshot(&mut self, now: Time, snapshot: &[u8]) {
-        self.state = match decode_value(snapshot) {
+        self.state = match hyperscale_migrate::gate_snapshot(snapshot) {
             Ok(state) => state,
             Err(error) => return self.halt(None, &error),
         };

@@ -23,8 +23,6 @@ pub struct GateConfig {
     pub wall_at_zero: WallTime,
     /// Encrypts the secrets of jobs in the ledger; the same on all gates of a cluster.
     pub secret_key: [u8; 32],
-    /// The gate's own key, with which releases before 0.2.0 encrypted secrets on a single gate.
-    pub own_key: Option<[u8; 32]>,
     /// Length of a metrics window.
     pub window: Duration,
     /// Time after which a message without a response is sent again.
@@ -119,7 +117,6 @@ impl GateConfig {
             has_fixed_voters: false,
             wall_at_zero,
             secret_key,
-            own_key: None,
             window: Duration::from_secs(1),
             resend: Duration::from_secs(1),
             stale_after: Duration::from_secs(5),

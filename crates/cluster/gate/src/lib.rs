@@ -121,9 +121,17 @@ use crate::waiting::WaitingClients;
 /// A log entry with its origin, so that the proposer recognizes it even if the leader relayed it.
 #[derive(Debug, Serialize, Deserialize)]
 struct ProposedEntry<'a> {
+    format: u32,
     by: (NodeId, Incarnation),
     proposal: ProposalId,
     entry: std::borrow::Cow<'a, Entry>,
+}
+
+impl<'a> ProposedEntry<'a> {
+    const fn new(by: (NodeId, Incarnation), proposal: ProposalId, entry: &'a Entry) -> Self {
+        let entry = std::borrow::Cow::Borrowed(entry);
+        Self { format: hyperscale_migrate::GATE_ENTRY_FORMAT, by, proposal, entry }
+    }
 }
 
 /// Decodes an entry of the gates' ledger.

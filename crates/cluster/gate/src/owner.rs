@@ -241,7 +241,6 @@ impl OwnedJob {
         self.changes.retain(|change| match change {
             Change::Report(known) => known.part != report.part,
             Change::Batch(_)
-            | Change::Delta(_)
             | Change::Event(_)
             | Change::Steers(_)
             | Change::Periods { .. }

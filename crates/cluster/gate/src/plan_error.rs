@@ -8,10 +8,12 @@ pub(crate) enum PlanUnavailable {
     #[error("its plan was lost: no reachable gate or manager has it")]
     Lost,
     #[error(
-        "the job was still running when the gate was upgraded from data format {found}, and \
-         cannot continue; submit the test again"
+        "the job was still running when the gate was upgraded, and cannot continue; submit the \
+         test again"
     )]
-    OlderFormat { found: u32 },
+    EarlierRelease,
+    #[error(transparent)]
+    Unconverted(hyperscale_migrate::ReadError),
     #[error(transparent)]
     Unreadable(DecodePlanError),
 }

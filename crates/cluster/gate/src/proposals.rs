@@ -120,7 +120,7 @@ impl Gate {
         let proposal = self.proposals.next();
         // Proposal IDs start again after a restart, which the incarnation tells apart.
         let by = (self.config.node, self.config.incarnation);
-        match encode_value(&ProposedEntry { by, proposal, entry: Cow::Borrowed(entry) }) {
+        match encode_value(&ProposedEntry::new(by, proposal, entry)) {
             Ok(entry) => {
                 self.proposals.open.insert(proposal, (subject, now));
                 if self.leads() {

@@ -456,7 +456,7 @@ impl Gate {
 
     /// Loads a checkpoint that was stored before the restart.
     pub(crate) fn read_checkpoint(&mut self, job: JobId, (whole, changes): &StoredMetrics) {
-        let mut replica: Checkpoint<'static> = match decode_value(whole) {
+        let mut replica: Checkpoint<'static> = match hyperscale_migrate::checkpoint(whole) {
             Ok(replica) => replica,
             Err(error) => return self.log_malformed("checkpoint", &error),
         };
@@ -466,7 +466,7 @@ impl Gate {
             if *mark != next {
                 break; // A change is missing, so later ones cannot be applied.
             }
-            let changes: Vec<Change> = match decode_value(packed) {
+            let changes: Vec<Change> = match hyperscale_migrate::checkpoint_changes(packed) {
                 Ok(changes) => changes,
                 Err(error) => {
                     self.log_malformed("checkpoint", &error);

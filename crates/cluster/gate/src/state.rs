@@ -153,9 +153,6 @@ pub enum Entry {
         result: BlobHash,
         status: EndStatus,
         verdict: Verdict,
-        /// Replaces the verdict. Only entries that releases up to 0.3.0 have stored set it.
-        #[serde(default)]
-        is_inconclusive: bool,
         /// Load or metrics are incomplete.
         partial: bool,
         at: WallTime,
@@ -292,7 +289,6 @@ pub struct PartEnd {
     #[serde(default)]
     pub was_returned: bool,
     /// The workflows whose load was interrupted.
-    #[serde(alias = "gaps")]
     pub interrupted: Vec<WorkflowHistory>,
     /// Use of unique rows.
     pub rows: Vec<RowsUsed>,
@@ -342,8 +338,7 @@ pub struct State {
     /// Removed nodes, most recent last, with the datacenter of managers.
     pub removed: Vec<(NodeId, Option<DatacenterId>)>,
     /// Annotations of runs, most recent last.
-    #[serde(default)]
-    pub marks: Vec<Annotation>,
+    pub annotations: Vec<Annotation>,
     /// The voters that the gates and each datacenter shall have, once they were changed.
     #[serde(default)]
     wanted: Vec<(Option<DatacenterId>, WantedVoters)>,

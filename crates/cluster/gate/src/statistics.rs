@@ -18,9 +18,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    AttemptProgress, AttemptTotals, Batch, ChartPoint, Delta, DeltaSummary, Exchange, Histogram,
-    JobErrors, JobSeries, LoadCause, LongWaits, Period, SavedRows, Scraped, Screenshots, Shortfall,
-    Shortfalls, SlowRequest, Stats, TimeSeries,
+    AttemptProgress, Batch, ChartPoint, DeltaSummary, Exchange, Histogram, JobErrors, JobSeries,
+    LoadCause, LongWaits, Period, SavedRows, Scraped, Screenshots, Shortfall, Shortfalls,
+    SlowRequest, Stats, TimeSeries,
 };
 use hyperscale_model::{AttemptId, DeltaSeq, Outcome, PartIndex, WorkflowIndex};
 use hyperscale_plan::{Plan, StepIndex};
@@ -52,15 +52,7 @@ pub(crate) struct Statistics {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     last_active: BTreeMap<AttemptId, Duration>,
     totals: BTreeMap<PartIndex, Stats<Histogram>>,
-    #[serde(default = "no_series")]
     over_time: JobSeries,
-    // Releases up to 0.3.0 stored the parts of `over_time` in these fields, which `upgrade` empties.
-    #[serde(default, skip_serializing)]
-    series: Option<TimeSeries>,
-    #[serde(default, skip_serializing)]
-    series_by_part: Option<BTreeMap<PartIndex, TimeSeries>>,
-    #[serde(default, skip_serializing)]
-    charts: Option<TimeSeries<ChartPoint>>,
     exchanges: Vec<Exchange>,
     #[serde(default, skip_serializing_if = "JobErrors::is_empty")]
     pub(crate) errors: JobErrors,
@@ -95,11 +87,6 @@ pub(crate) struct Statistics {
     pub(crate) is_dirty: bool,
 }
 
-/// Default for checkpoints of older versions.
-const fn no_series() -> JobSeries {
-    JobSeries::new(Duration::from_secs(1))
-}
-
 impl Statistics {
     pub(crate) fn new(window: Duration) -> Self {
         Self {
@@ -107,9 +94,6 @@ impl Statistics {
             last_active: BTreeMap::new(),
             totals: BTreeMap::new(),
             over_time: JobSeries::new(window),
-            series: None,
-            series_by_part: None,
-            charts: None,
             exchanges: Vec::new(),
             errors: JobErrors::default(),
             slowest: Vec::new(),
@@ -124,42 +108,6 @@ impl Statistics {
             workers: WorkerStatistics::default(),
             window_summaries: BTreeMap::new(),
             is_dirty: false,
-        }
-    }
-
-    /// Converts what an earlier release has stored.
-    pub(crate) fn upgrade(&mut self) {
-        if let Some(series) = self.series.take() {
-            let charts = self.charts.take().unwrap_or_else(|| TimeSeries::new(series.window()));
-            self.over_time = JobSeries::from_parts(series, self.series_by_part.take(), charts);
-        }
-
-        // A checkpoint from before 0.2.0 has no accounts.
-        self.account_for_totals();
-        for source in self.sources.values_mut() {
-            source.reported = source.reported.with_finished(source.iterations);
-        }
-    }
-
-    /// Such a checkpoint has interrupted and dropped iterations only per datacenter. If a single
-    /// workflow has reported there, they enter its account; with several, they cannot be
-    /// attributed.
-    fn account_for_totals(&mut self) {
-        for (part, totals) in &self.totals {
-            let mut attempts = self.sources.iter_mut().filter(|(id, source)| {
-                id.shard.part == *part && source.watermark.contiguous() > DeltaSeq::NONE
-            });
-            let Some((first, source)) = attempts.next() else { continue };
-
-            let has_no_account =
-                |source: &AttemptProgress| source.reported == AttemptTotals::default();
-            if has_no_account(source)
-                && attempts.all(|(id, other)| {
-                    id.shard.workflow == first.shard.workflow && has_no_account(other)
-                })
-            {
-                source.reported = AttemptTotals::of_only_attempt(totals);
-            }
         }
     }
 
@@ -188,11 +136,6 @@ impl Statistics {
             self.add_merged_metrics(batch);
         }
         true
-    }
-
-    /// Counts a delta that an earlier release has stored as it came from its worker.
-    pub(crate) fn add_delta(&mut self, delta: &Delta) -> bool {
-        self.add(&Batch::from(delta))
     }
 
     /// Perhaps the acknowledgment of a duplicate was lost, so the next checkpoint repeats it.

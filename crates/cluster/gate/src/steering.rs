@@ -49,8 +49,7 @@ impl Gate {
     ) -> Result<Vec<(WorkflowIndex, ScaleLevel)>, RequestError> {
         let state = self.steerable_job(job)?;
         let plan = self.plan_to_change(state)?;
-        if !scale.is_empty() && (state.direction.has_taken_over() || plan.policies().needs_director)
-        {
+        if !scale.is_empty() && (state.direction.has_taken_over() || plan.policies.needs_director) {
             let message = "a client directs this job's load; change the load there".to_owned();
             return Err(RequestError { kind: RequestErrorKind::CannotSteer, message });
         }

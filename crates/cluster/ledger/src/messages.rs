@@ -1,7 +1,4 @@
 //! Messages between the nodes of a ledger, in types of our own.
-//!
-//! The rules of `records.rs` apply: nodes of commit `1349494` send these fields by position, and
-//! read them by these names.
 
 use openraft::alias::LogIdOf;
 use openraft::raft::{
@@ -16,43 +13,14 @@ use crate::types::Types;
 /// A request, or the response with the same number.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Rpc {
-    Append {
-        number: u64,
-        request: Append,
-    },
-    Appended {
-        number: u64,
-        response: Appended,
-    },
-    Vote {
-        number: u64,
-        request: Candidacy,
-        is_pre_vote: bool,
-    },
-    Voted {
-        number: u64,
-        response: Ballot,
-    },
-    Snapshot {
-        number: u64,
-        vote: Vote,
-        meta: SnapshotMeta,
-        state: Vec<u8>,
-        #[serde(default)]
-        stamp: Option<Stamp>,
-    },
-    Snapshotted {
-        number: u64,
-        response: Installed,
-    },
-    HandOver {
-        number: u64,
-        request: HandOver,
-    },
-    HandedOver {
-        number: u64,
-        response: Result<(), HandOverError>,
-    },
+    Append { number: u64, request: Append },
+    Appended { number: u64, response: Appended },
+    Vote { number: u64, request: Candidacy, is_pre_vote: bool },
+    Voted { number: u64, response: Ballot },
+    Snapshot { number: u64, vote: Vote, meta: SnapshotMeta, state: Vec<u8>, stamp: Option<Stamp> },
+    Snapshotted { number: u64, response: Installed },
+    HandOver { number: u64, request: HandOver },
+    HandedOver { number: u64, response: Result<(), HandOverError> },
 }
 
 /// Raft's `AppendEntries` request. Without entries, it is a heartbeat.
@@ -78,10 +46,8 @@ pub(crate) enum Appended {
 pub(crate) struct Candidacy {
     vote: Vote,
     last_log_id: Option<LogId>,
-    /// A leader has asked the candidate to take over. Earlier releases read only this.
-    leadership_transfer: bool,
-    /// The vote of that leader. Without it, a voter waits until its leader's lease has expired.
-    #[serde(default)]
+    /// The vote of a leader that has asked the candidate to take over. Without it, a voter waits
+    /// until its leader's lease has expired.
     transfer_from: Option<Vote>,
 }
 
@@ -168,7 +134,6 @@ impl From<VoteRequest<Types>> for Candidacy {
         Self {
             vote: request.vote.into(),
             last_log_id: request.last_log_id.map(Into::into),
-            leadership_transfer: request.leadership_transfer_from.is_some(),
             transfer_from: request.leadership_transfer_from.map(Into::into),
         }
     }

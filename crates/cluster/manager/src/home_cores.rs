@@ -12,7 +12,7 @@ use crate::state::{CloseReason, Part, Placement, Shard};
 impl Shard {
     /// The cores on which the shard began; `None` unless the plan keeps its processes.
     pub(crate) fn home_cores(&self, plan: &Plan) -> Option<HomeCores> {
-        let first = self.attempts.first().filter(|_| plan.policies().keeps_processes)?;
+        let first = self.attempts.first().filter(|_| plan.policies.keeps_processes)?;
         Some(HomeCores { allocation: first.allocation, count: first.cores.try_into().ok()? })
     }
 }

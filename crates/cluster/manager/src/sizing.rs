@@ -60,7 +60,7 @@ pub(crate) fn cores_with_vus(load: &Load, slice: &Slice, level: Option<ScaleLeve
 /// Limits the initial cores of a directed job that may never get a command, so that it keeps no
 /// idle cores from other jobs. `None` for other jobs, and if the test sets its cores.
 pub(crate) fn limit_before_commands(plan: &Plan, slice: &Slice) -> Option<u32> {
-    if !plan.is_directed() || plan.policies().needs_director || plan.run.cores.is_some() {
+    if !plan.is_directed() || plan.policies.needs_director || plan.run.cores.is_some() {
         return None;
     }
 
@@ -117,7 +117,7 @@ pub(crate) fn is_small(plan: &Plan, slice: &Slice) -> bool {
     // The plan of a job that needs a director says little about its peak.
     estimate <= SMALL_MAX
         && !has_explicit_size
-        && !plan.policies().needs_director
+        && !plan.policies.needs_director
         && plan.pairing().is_none()
 }
 

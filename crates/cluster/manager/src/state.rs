@@ -387,8 +387,7 @@ impl Part {
         if has_waited { clock.next_aligned_time(at, self.window) } else { at }
     }
 
-    /// The version that a worker must have received to know of a pause. A snapshot of 0.3.0 or
-    /// earlier has none, so only the current version is certain to include its pauses.
+    /// The version that a worker must have received to know of a pause.
     pub(crate) fn pause_version(&self, index: usize) -> u64 {
         self.pause_versions.get(index).copied().unwrap_or(self.load_version)
     }

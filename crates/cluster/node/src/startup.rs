@@ -225,8 +225,6 @@ impl RoleOpener<'_> {
         settings.name.clone_from(&config.name);
         // This number of gates creates the ledger. It is 0 for a spare, which only joins one.
         settings.gates = VoterList::of(config, Role::Gate).voters();
-        // The gate must still decrypt secrets that releases before 0.2.0 encrypted with this key.
-        settings.own_key = Some(own_key);
         settings.has_fixed_voters = config.has_fixed_voters;
         settings.window = timers.window;
         // Clients that watch a job get an update at least once per metrics window.

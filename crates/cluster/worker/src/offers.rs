@@ -254,22 +254,11 @@ impl Worker {
     }
 }
 
-/// Refuses a plan that needs another build or a later release. What depends on the setup of this
-/// machine, such as Python, is checked when the attempt is prepared.
+/// Refuses a plan that needs another build. What depends on the setup of this machine, such as
+/// Python, is checked when the attempt is prepared.
 fn check_capabilities(plan: &Plan, supported: &Capabilities) -> Result<(), RefuseAttempt> {
-    let is_missing = |name: &&str| !supported.contains(name);
-
-    if let Some(feature) = plan.needs.names().filter(is_missing).find_map(Capabilities::feature_for)
-    {
-        let advice = built_without(feature);
-        return Err(bad_plan(format!("the worker cannot run the test, because {advice}")));
-    }
-    if let Some(unknown) = plan.needs.newer_than_baseline().find(is_missing) {
-        return Err(bad_plan(format!(
-            "the test uses `{unknown}`, which the worker does not support; upgrade it"
-        )));
-    }
-    Ok(())
+    let Some(feature) = supported.missing_feature(&plan.needs) else { return Ok(()) };
+    Err(bad_plan(format!("the worker cannot run the test, because {}", built_without(feature))))
 }
 
 /// The data files of the plan, and the large values that earlier workflows have published.

@@ -41,7 +41,7 @@ pub use requests::{
 };
 pub use result::result_to_json;
 pub use tokens::{
-    Access, CreatedToken, GATE_DNS_NAME, GATES_HEADER, NewToken, OUTDATED_HEADER, TokenRevocation,
-    TokenState, TokenView,
+    Access, CreatedToken, GATE_DNS_NAME, GATES_HEADER, NewToken, OUTDATED_HEADER,
+    PLAN_FORMAT_HEADER, TokenRevocation, TokenState, TokenView,
 };
 pub use web_origin::{ForeignRequest, check_web_origin};

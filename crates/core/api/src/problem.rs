@@ -51,6 +51,7 @@ pub const PROBLEM_KINDS: &[(&str, u16, &str)] = &[
     ),
     ("bad-body", 422, "the JSON does not match the schema; the error includes the position"),
     ("bad-plan", 422, "the plan is invalid, or a secret or data file is missing"),
+    ("other-release", 422, "the client's release has another format of plans than the gate's"),
     ("too-fast", 429, "this client sent too many requests for this operation"),
     ("too-many-jobs", 429, "too many jobs are running"),
     (

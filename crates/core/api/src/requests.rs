@@ -18,7 +18,7 @@ pub struct Submission<P = Plan> {
     pub key: String,
     /// The compiled test, as `hyperscale plan` creates it from a test file.
     #[cfg_attr(feature = "schemas", schemars(with = "hyperscale_model::opaque::Object"))]
-    // Readers choose a type that also accepts the formats of earlier releases.
+    // A gate reads the plan as text first, because that of another release can have any shape.
     pub plan: P,
     /// Data files that the plan refers to by hash, in Base64.
     #[serde(default)]

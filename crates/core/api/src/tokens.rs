@@ -11,6 +11,9 @@ pub const OUTDATED_HEADER: &str = "hyperscale-outdated";
 /// The response header with the addresses at which the gates serve clients that have connected.
 pub const GATES_HEADER: &str = "hyperscale-gates";
 
+/// The request header in which a command of Hyperscale names the format of its plans.
+pub const PLAN_FORMAT_HEADER: &str = "hyperscale-plan-format";
+
 /// The name that such clients expect in a gate's certificate, at any address.
 pub const GATE_DNS_NAME: &str = "gate.hyperscale";
 

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::load_counts::add_to;
-use crate::{DeltaSummary, Leftover, LoadCause, LoadCounts, OwnLimit, Stats};
+use crate::{DeltaSummary, Leftover, LoadCause, LoadCounts, OwnLimit};
 
 /// A shard's index, and the number of one of its attempts.
 pub type AttemptKey = (u16, u32);
@@ -61,14 +61,6 @@ pub struct AttemptTotals {
 }
 
 impl AttemptTotals {
-    /// A copy with at least `finished` completed iterations. A checkpoint from before 0.2.0 has only
-    /// this count.
-    #[must_use]
-    pub fn with_finished(&self, finished: u64) -> Self {
-        let is_exact = self.is_exact && finished <= self.finished;
-        Self { finished: finished.max(self.finished), is_exact, ..self.clone() }
-    }
-
     /// Set if the attempt has left shared iterations to others.
     #[must_use]
     pub fn leftover(&self) -> Option<&Leftover> {
@@ -96,14 +88,6 @@ impl AttemptTotals {
                 self.counts.vu_time += u64::from(window.vus).saturating_mul(micros);
             }
         }
-    }
-
-    /// The totals of the only attempt in a datacenter, from a checkpoint without an account.
-    #[must_use]
-    pub fn of_only_attempt<H>(totals: &Stats<H>) -> Self {
-        let mut only = Self { cut: totals.iterations_cut, ..Self::default() };
-        only.count_dropped(totals.dropped, totals.dropped_late);
-        only
     }
 
     fn count_dropped(&mut self, dropped: u64, too_late: u64) {

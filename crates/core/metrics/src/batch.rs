@@ -93,7 +93,7 @@ impl Batch {
             long_waits: first.stats.long_waits.clone(),
             slowest: first.stats.slowest.clone(),
             readings: first.stats.readings.clone(),
-            warmup_windows: first.stats.warmup_windows,
+            warmup_windows: 0,
         };
         for delta in others {
             batch.add_diagnostics(&delta.stats);

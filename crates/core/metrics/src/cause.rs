@@ -46,8 +46,6 @@ pub enum LoadCause {
     ScaledDown,
     Cancelled,
     NoSharedRevision,
-    /// Also any cause that only a later release knows.
-    #[serde(other)]
     Unexplained,
 }
 
@@ -238,11 +236,9 @@ impl LoadCause {
             Self::MetricsLost => {
                 (Cluster, "metrics did not reach the gate", "check the nodes and the network")
             }
-            Self::EarlierRelease => (
-                Cluster,
-                "a node of an earlier release did not report its load",
-                "finish the upgrade",
-            ),
+            Self::EarlierRelease => {
+                (Cluster, "the release that ran the job did not record its load", "")
+            }
 
             Self::BestEffort => (User, "`best_effort` ended the job without a datacenter", ""),
             Self::ScaledDown => (User, "the load was scaled down", ""),
@@ -302,8 +298,6 @@ pub enum OwnLimit {
     ComputeTime,
     ScriptMemory,
     BodySize,
-    /// Also any limit that only a later release knows.
-    #[serde(other)]
     WorkerMemory,
 }
 

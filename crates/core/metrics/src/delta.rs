@@ -68,14 +68,6 @@ pub struct WindowStats {
     /// The worker that ran the attempt. The manager sets it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worker: Option<Box<WorkerLabel>>,
-    /// See [`crate::Batch::warmup_windows`]. Only deltas in checkpoints of 0.3.0 and earlier have it.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub warmup_windows: u64,
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde requires it")]
-const fn is_zero(count: &u64) -> bool {
-    *count == 0
 }
 
 /// Identifies the worker that recorded some metrics.

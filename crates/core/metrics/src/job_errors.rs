@@ -123,7 +123,7 @@ impl JobErrors {
     }
 
     fn failures_like(&self, exchange: &Exchange) -> u64 {
-        // Unsent requests and those of older workers have no row, so only their example tells of them.
+        // Unsent requests have no row, so only their example tells of them.
         if exchange.cause.is_empty() {
             return u64::MAX;
         }

@@ -65,17 +65,13 @@ impl JobSeries {
     /// Series of windows of this length.
     #[must_use]
     pub const fn new(window: Duration) -> Self {
-        Self::from_parts(TimeSeries::new(window), None, TimeSeries::new(window))
-    }
-
-    /// Combines the series that an earlier release has stored apart.
-    #[must_use]
-    pub const fn from_parts(
-        all: TimeSeries,
-        by_part: Option<BTreeMap<PartIndex, TimeSeries>>,
-        charts: TimeSeries<ChartPoint>,
-    ) -> Self {
-        Self { all, by_part, charts, is_coarse: false, long_batches: BTreeMap::new() }
+        Self {
+            all: TimeSeries::new(window),
+            by_part: None,
+            charts: TimeSeries::new(window),
+            is_coarse: false,
+            long_batches: BTreeMap::new(),
+        }
     }
 
     /// The metrics of all datacenters together.

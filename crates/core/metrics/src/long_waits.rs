@@ -40,8 +40,7 @@ pub enum WaitEnd {
     FailedAtOnce,
     /// The call timed out, or its connection failed.
     Unanswered,
-    /// A stop interrupted the VU. Also any variant that only a later release knows.
-    #[serde(other)]
+    /// A stop interrupted the VU.
     Interrupted,
 }
 

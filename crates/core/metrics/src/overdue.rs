@@ -43,8 +43,7 @@ pub enum RequestProgress {
     Flowing,
     /// The request was a connection that a script deliberately held open.
     Held,
-    /// The response had begun. Also any variant that only a later release knows.
-    #[serde(other)]
+    /// The response had begun.
     Begun,
 }
 

@@ -39,8 +39,6 @@ const OTHER_SERIES_MAX: usize = 300;
 const PROBLEMS_MAX: usize = 20;
 /// Values of this magnitude or more are ignored, so that sums stay finite.
 const MAGNITUDE_MAX: f64 = 1e100;
-/// The name of the server whose series a release up to 0.3.0 has recorded.
-const UNNAMED_SERVER: &str = "target";
 
 /// One result of a scrape.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -48,8 +46,7 @@ const UNNAMED_SERVER: &str = "target";
 pub enum Reading {
     /// The value of a series.
     Value {
-        /// The server that has the series. Releases up to 0.3.0 did not name it.
-        #[serde(default, skip_serializing_if = "String::is_empty")]
+        /// The server that has the series.
         server: String,
         /// Its name, with its labels.
         series: String,
@@ -111,11 +108,7 @@ impl Reading {
 /// All readings of a job. Checkpoints store it, so its fields are part of the data format.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct Scraped {
-    #[serde(rename = "halvings")]
     resolution: Resolution,
-    /// The series of a job that began in a release which did not tell servers apart.
-    #[serde(rename = "series")]
-    unnamed: BTreeMap<String, Vec<Slot>>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     servers: BTreeMap<String, ServerRecord>,
     problems: BTreeSet<String>,
@@ -174,7 +167,6 @@ impl Scraped {
         value: f64,
     ) {
         let resolution = self.resolution_for(during);
-        let server = if server.is_empty() { UNNAMED_SERVER } else { server };
         let series_max = if is_chosen { CHOSEN_SERIES_MAX } else { OTHER_SERIES_MAX };
         let count: usize = (self.servers.values())
             .map(|record| if is_chosen { record.chosen.len() } else { record.others.len() })
@@ -220,7 +212,6 @@ impl Scraped {
     fn resolution_for(&mut self, during: Period) -> Resolution {
         while !self.resolution.has_room_for(during) {
             self.resolution = self.resolution.halved();
-            self.unnamed.values_mut().for_each(Slot::merge_pairs);
 
             for server in self.servers.values_mut() {
                 let series = server.chosen.values_mut().chain(server.others.values_mut());
@@ -249,15 +240,8 @@ impl Scraped {
     /// The values, if there are any.
     #[must_use]
     pub fn values(&self) -> Option<TargetMetrics> {
-        let mut records = self.servers.clone();
-        for (name, slots) in &self.unnamed {
-            let others = &mut records.entry(UNNAMED_SERVER.to_owned()).or_default().others;
-            let series = others.entry(name.clone()).or_default();
-            series.slots.resize(series.slots.len().max(slots.len()), Slot::default());
-            series.slots.iter_mut().zip(slots).for_each(|(own, earlier)| own.merge(earlier));
-        }
-
-        let servers: Vec<_> = records.iter().map(|(name, record)| record.values(name)).collect();
+        let servers: Vec<_> =
+            self.servers.iter().map(|(name, record)| record.values(name)).collect();
         (!servers.is_empty()).then(|| TargetMetrics::of(self.resolution.slot_ms(), servers))
     }
 }

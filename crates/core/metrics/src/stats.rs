@@ -97,7 +97,7 @@ pub struct StepStats<H> {
     /// From the actual start to the end, for the same requests.
     pub service_time: H,
     /// The subset of `latency` that belongs to failed requests, or to interrupted ones that were not
-    /// overdue. Older workers do not report it.
+    /// overdue. Not every stored result has it.
     #[serde(default = "Option::default", skip_serializing_if = "Option::is_none")]
     pub failed_latency: Option<Box<H>>,
     /// From the actual start to the first byte.
@@ -359,8 +359,8 @@ impl<H: Merge> StepStats<H> {
 }
 
 impl StepStats<Histogram> {
-    /// The latency without failed and overdue requests. It still includes the failed requests of
-    /// older workers, which do not report them separately.
+    /// The latency without failed and overdue requests. It still includes the failed requests if
+    /// their latency was not recorded separately.
     #[must_use]
     pub fn success_latency(&self) -> Histogram {
         let mut latency = self.latency.to_sparse();

@@ -18,7 +18,6 @@ use std::time::Duration;
 use hyperscale_model::AttemptId;
 use serde::{Deserialize, Serialize};
 
-use self::stored::StoredSeries;
 use crate::point::Level;
 use crate::{Batch, Period, Point, SparseHistogram, Stats};
 
@@ -49,11 +48,10 @@ pub trait IntervalData: Default + Clone {
 
 /// Metrics over time, at a resolution that decreases with age. Copies share their points.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(from = "StoredSeries<P>")]
 pub struct TimeSeries<P = Point> {
     window: Duration,
     /// The points by their start.
-    #[serde(serialize_with = "stored::as_list", bound(serialize = "P: Serialize"))]
+    #[serde(with = "stored")]
     points: BTreeMap<Duration, Slot<P>>,
     /// The end of the newest window. The age of a point is measured from here.
     newest: Duration,

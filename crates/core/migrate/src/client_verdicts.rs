@@ -1,10 +1,11 @@
-//! Recognizes the verdicts of clients in the sentences with which 0.3.0 and earlier expressed them.
+//! Recognizes the verdicts of clients in the sentences with which releases up to commit
+//! `c35b14ca` expressed them.
 //!
 //! Those releases sent a verdict as a note, and marked its effect on a summary only by its wording.
-//! Their clients still send such notes. The texts here must never change.
+//! The texts here must never change.
 
 use hyperscale_model::Verdict;
-use hyperscale_results::{ClientPart, ClientVerdict, Summary};
+use hyperscale_results::{AnnotationContent, ClientPart, ClientVerdict, Summary};
 
 const WORSE_THAN: &str = "worse than ";
 const EXIT_CODE: &str = "the locustfile ended with exit code ";
@@ -16,9 +17,16 @@ const AWAITED: &str =
 const ALARMS: [&str; 2] =
     ["if that is intended, add --accept", "which may be chance; run the test longer"];
 
-/// The verdict in the text of a note, if it has one.
+/// The verdict that replaces a stored note, if the note stands for one. Reports show both with the
+/// same words. Never call this for a note of this release, whose text is only text.
 #[must_use]
-pub fn verdict_in_note(text: &str) -> Option<ClientVerdict> {
+pub fn verdict_in_note(note: &AnnotationContent) -> Option<AnnotationContent> {
+    let AnnotationContent::Note { at_ms, text } = note else { return None };
+    let verdict = verdict_in_text(text).filter(|verdict| verdict.event_text() == *text)?;
+    Some(AnnotationContent::Verdict { at_ms: *at_ms, verdict })
+}
+
+fn verdict_in_text(text: &str) -> Option<ClientVerdict> {
     if text == "accepted by its locustfile" {
         return Some(ClientVerdict::Accepted);
     }
@@ -39,7 +47,7 @@ pub fn verdict_in_note(text: &str) -> Option<ClientVerdict> {
 }
 
 /// Separates the client's part of a summary from the job's own verdict. What reports show stays as it is.
-pub fn restore_client_part(summary: &mut Summary) {
+pub(crate) fn restore_client_part(summary: &mut Summary) {
     if summary.client_part.is_some() {
         return;
     }
@@ -105,6 +113,13 @@ mod tests {
     use super::*;
     use crate::sample;
 
+    fn verdict_in(text: &str) -> Option<ClientVerdict> {
+        match verdict_in_note(&AnnotationContent::Note { at_ms: 0, text: text.to_owned() })? {
+            AnnotationContent::Verdict { verdict, .. } => Some(verdict),
+            other => panic!("{other:?}"),
+        }
+    }
+
     /// A run with one threshold that passed.
     fn passed() -> Summary {
         let mut summary = sample::result().summary;
@@ -164,7 +179,7 @@ mod tests {
             let mut summary = stored.clone();
 
             restore_client_part(&mut summary);
-            let is_new = summary.add_client_verdict(verdict_in_note(note).unwrap());
+            let is_new = summary.add_client_verdict(verdict_in(note).unwrap());
 
             assert_eq!((summary.conclusion(), is_new), (conclusion, false), "{note}");
             assert_eq!(
@@ -180,7 +195,7 @@ mod tests {
         restore_client_part(&mut summary);
         assert!(summary.awaits_client());
 
-        summary.add_client_verdict(verdict_in_note("accepted by its locustfile").unwrap());
+        summary.add_client_verdict(verdict_in("accepted by its locustfile").unwrap());
 
         assert_eq!((summary.conclusion(), summary.inconclusive), (Conclusion::Passed, None));
     }
@@ -197,6 +212,7 @@ mod tests {
 
     #[test]
     fn other_notes_have_no_verdict() {
-        assert_eq!(verdict_in_note("cold cache: expect slow responses"), None);
+        assert_eq!(verdict_in("cold cache: expect slow responses"), None);
+        assert_eq!(verdict_in("failed by its script: I think"), None, "its words would be lost");
     }
 }

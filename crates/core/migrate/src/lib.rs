@@ -1,33 +1,43 @@
-//! Reads the plans and results that earlier releases have stored.
+//! Reads the data that earlier releases have stored, so that no other crate knows an old form.
 //!
-//! [`plan`], [`result_from_json`], and [`result_from_blob`] return today's types for data of any
-//! release, so that other crates need not know old formats. Format 1 is read as untyped JSON,
-//! reshaped, and then deserialized; the modules whose names end in `_1` do that.
+//! Each public function returns today's type for data of any release. The stored bytes stay as
+//! they are, because ledgers name them by their hashes, and voters must agree on them.
 //!
-//! Data of an earlier format is converted while it is read. The stored bytes stay as they are,
-//! because ledgers name them by their hashes. `docs/internals/formats.md` lists the formats, and
-//! `crates/cli/tests/golden` has data of each.
+//! - Plans, results, and summaries of format 2 are read with today's types, and then completed.
+//! - Those of format 1 are reshaped as untyped JSON first, by the modules whose names end in `_1`.
+//! - The records of a gate are reshaped as untyped MessagePack, because their types are its own.
+//!
+//! A field that a later release has added needs no code here, if its default means "not recorded".
+//! The tables of a history and the files of a data directory are rewritten by their owners.
+//! `docs/internals/formats.md` lists the formats, and `crates/cli/tests/golden` has data of each.
 
+mod checkpoints;
 mod client_verdicts;
+mod gaps;
+mod gate_ledger;
+mod packed;
 mod plan_1;
+mod plan_2;
 mod private_values;
 mod result_1;
 #[cfg(test)]
 #[path = "../../results/src/sample.rs"]
 mod sample;
 mod stats_1;
+mod summaries;
 mod untyped;
 
 use hyperscale_model::NewerFormat;
 use hyperscale_plan::{PLAN_BYTES_MAX, Plan};
-use hyperscale_results::{JobResult, RESULT_FORMAT};
+use hyperscale_results::{JobResult, RESULT_FORMAT, Summary};
 use hyperscale_wire::{DecodeError, decode_value};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-pub use crate::client_verdicts::{restore_client_part, verdict_in_note};
-pub use crate::private_values::{hide_in_summary, source_with_blanks};
+pub use crate::client_verdicts::verdict_in_note;
+pub use crate::gate_ledger::GATE_ENTRY_FORMAT;
+pub use crate::private_values::source_with_blanks;
 use crate::untyped::Untyped;
 
 /// Untyped JSON takes many times its size in memory. A plan of format 1 has up to 1 MiB, and
@@ -41,7 +51,7 @@ struct Stamp {
     written_by: Option<String>,
 }
 
-/// The reason that a plan or a result cannot be read.
+/// The reason that stored data cannot be read.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
@@ -57,30 +67,78 @@ pub enum ReadError {
     /// A plan of format 1 is far beyond the limit.
     #[error("the plan has more than {PLAN_BYTES_MAX} bytes")]
     TooLarge,
-    /// Data of format 1 lacks a field, or has one of another type.
-    #[error("invalid `{0}` in data of format 1")]
+    /// Data of an earlier release lacks a field, or has one of another type.
+    #[error("invalid `{0}` in the data of an earlier release")]
     Field(&'static str),
+    /// A record cannot be converted between its typed and its untyped form.
+    #[error("cannot convert the data of an earlier release")]
+    Conversion(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
-/// Reads a plan, and converts one of an earlier format. The caller validates it, and its format.
+/// Reads a plan of any format. A converted plan describes its test, but no worker runs it.
 ///
 /// # Errors
 ///
-/// If it does not have the shape of a known format.
-pub fn plan(json: &str) -> Result<Plan, ReadError> {
-    let Stamp { format, .. } = serde_json::from_slice(json.as_bytes())?;
-    if format == 1 {
-        if json.len() > UNTYPED_BYTES_MAX {
-            return Err(ReadError::TooLarge);
-        }
-        return plan_1::read(serde_json::from_slice(json.as_bytes())?);
-    }
+/// If it is malformed, or of a later release.
+pub fn plan(json: &[u8]) -> Result<Plan, ReadError> {
+    let Stamp { format, .. } = serde_json::from_slice(json)?;
+    Plan::FORMAT.check(format, None)?;
 
-    // If a plan of a later format cannot be read, its format is the more helpful error.
-    serde_json::from_slice(json.as_bytes()).or_else(|error| {
-        Plan::FORMAT.check(format, None)?;
-        Err(error.into())
-    })
+    let mut plan = match format {
+        1 if json.len() > UNTYPED_BYTES_MAX => return Err(ReadError::TooLarge),
+        1 => plan_1::read(serde_json::from_slice(json)?)?,
+        _ => serde_json::from_slice(json)?,
+    };
+    plan_2::convert(&mut plan)?;
+    Ok(plan)
+}
+
+/// Reads an entry of the gates' ledger.
+///
+/// # Errors
+///
+/// If it is malformed, or of a later release.
+pub fn gate_entry<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ReadError> {
+    packed::read(bytes, gate_ledger::convert_entry)
+}
+
+/// Reads a snapshot of the gates' ledger.
+///
+/// # Errors
+///
+/// If it is malformed, or of a later release.
+pub fn gate_snapshot<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ReadError> {
+    packed::read(bytes, gate_ledger::convert_snapshot)
+}
+
+/// Reads the checkpoint of a running job.
+///
+/// # Errors
+///
+/// If it is malformed, or of a later release.
+pub fn checkpoint<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ReadError> {
+    packed::read(bytes, checkpoints::convert_checkpoint)
+}
+
+/// Reads a list of changes to a checkpoint.
+///
+/// # Errors
+///
+/// If it is malformed, or of a later release.
+pub fn checkpoint_changes<T: DeserializeOwned>(bytes: &[u8]) -> Result<Vec<T>, ReadError> {
+    packed::read(bytes, checkpoints::convert_changes)
+}
+
+/// Reads a summary that `--out json` has written.
+///
+/// # Errors
+///
+/// If it is malformed.
+pub fn summary_from_json(json: &[u8]) -> serde_json::Result<Summary> {
+    let mut summary = serde_json::from_slice(json)?;
+    summaries::complete(&mut summary);
+    private_values::hide_in_summary(&mut summary);
+    Ok(summary)
 }
 
 /// Reads a result of any format from JSON, as histories and the API have it.
@@ -110,12 +168,9 @@ fn migrate_result(
     untyped: impl FnOnce() -> Result<Value, ReadError>,
 ) -> Result<JobResult, ReadError> {
     let current = match current {
-        Ok(mut result) if result.plan.format != 1 => {
+        Ok(result) if result.plan.format != 1 => {
             RESULT_FORMAT.check(result.format, result.written_by.as_deref())?;
-            result.locate_ramp_limit();
-            restore_client_part(&mut result.summary);
-            private_values::hide_in_result(&mut result);
-            return Ok(result);
+            return complete_result(result);
         }
         other => other,
     };
@@ -127,11 +182,22 @@ fn migrate_result(
 
     // Results of format 1 have no version of their own.
     if json.pointer("/plan/format").and_then(Value::as_u64) == Some(1) {
-        let mut result = result_1::read(json)?;
-        private_values::hide_in_result(&mut result);
-        return Ok(result);
+        return complete_result(result_1::read(json)?);
     }
     current
+}
+
+/// Gives a result all that this release would have stored, and no more.
+fn complete_result(mut result: JobResult) -> Result<JobResult, ReadError> {
+    if result.plan.format == 2 {
+        plan_2::convert(&mut result.plan)?;
+        summaries::complete(&mut result.summary);
+        result.locate_ramp_limit();
+    }
+
+    // The plan of a job that an upgrade has interrupted is converted, but has its values.
+    private_values::hide_in_result(&mut result);
+    Ok(result)
 }
 
 /// Converts untyped JSON to `T` by way of its bytes.

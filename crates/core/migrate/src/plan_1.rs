@@ -13,6 +13,7 @@ pub(crate) fn read(mut plan: Value) -> Result<Plan, ReadError> {
     put(&mut plan, "format", json!(2))?;
     convert_settings(&mut plan)?;
     for workflow in items(&mut plan, "workflows") {
+        rename_holes(workflow);
         for list in ["steps", "vu_setup", "vu_teardown", "finally"] {
             items(workflow, list).try_for_each(convert_step)?;
         }
@@ -22,6 +23,24 @@ pub(crate) fn read(mut plan: Value) -> Result<Plan, ReadError> {
     let mut plan: Plan = typed(&plan)?;
     set_threshold_units(&mut plan)?;
     Ok(plan)
+}
+
+/// Format 1 calls a placeholder `hole`, in templates of text and of JSON.
+fn rename_holes(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            // The keys of a constant are the user's.
+            fields
+                .iter_mut()
+                .filter(|(name, _)| *name != "literal")
+                .for_each(|(_, field)| rename_holes(field));
+            if let Some(expression) = fields.shift_remove("hole") {
+                fields.insert("placeholder".to_owned(), expression);
+            }
+        }
+        Value::Array(items) => items.iter_mut().for_each(rename_holes),
+        _ => {}
+    }
 }
 
 /// Gives custom metrics their names of format 2, in their declarations and in thresholds.

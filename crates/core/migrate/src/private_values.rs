@@ -62,7 +62,7 @@ fn record_again(plan: &mut Plan) -> Secrets {
 }
 
 /// Hides the private values in a summary that was stored without its plan.
-pub fn hide_in_summary(summary: &mut Summary) {
+pub(crate) fn hide_in_summary(summary: &mut Summary) {
     let Some(test) = summary.test.as_mut().filter(|test| test.public.is_none()) else { return };
     let mut recorder = ArgumentRecorder::new(&Plan::lost("", 0), &Secrets::default());
     let before = test.clone();

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{BuiltIn, ChartPoint, Histogram, Stats, StepStats};
-use hyperscale_model::Outcome;
 use hyperscale_plan::{PlannedLoad, Unit};
 use hyperscale_results::{
     Charts, JobResult, Latency, MetricSummary, Schedule, Share, Totals, threshold_scope,
@@ -11,6 +10,7 @@ use hyperscale_results::{
 use serde_json::{Value, json};
 
 use crate::stats_1::Point;
+use crate::summaries::count_failures;
 use crate::{ReadError, plan_1, put, take, typed};
 
 /// Format 1 does not divide its metrics by datacenter.
@@ -88,13 +88,6 @@ fn derive_metrics(JobResult { summary, plan, series, .. }: &mut JobResult) {
         custom.values.remove("last");
         summary.metrics.push(custom);
     }
-}
-
-#[expect(clippy::cast_precision_loss, reason = "a share")]
-fn count_failures(totals: &mut Totals) {
-    let failures = Outcome::ALL.into_iter().filter(|outcome| outcome.is_failure());
-    totals.failed = failures.filter_map(|outcome| totals.outcomes.get(outcome.as_str())).sum();
-    totals.failed_share = totals.failed as f64 / totals.requests.max(1) as f64;
 }
 
 /// `times` are the latency, service time, time to first byte, connect time, and TLS time.

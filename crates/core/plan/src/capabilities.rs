@@ -1,41 +1,45 @@
-//! What a plan needs from its workers, and what a worker supports.
+//! What only some workers can do, because it depends on their build or their setup.
 //!
-//! A worker that does not know an option would ignore it, and send the wrong load. So each entry in
-//! the tables of the test languages is a capability, which is named after its table:
-//!
-//! | Entry | Capability |
-//! |---|---|
-//! | a key of a YAML section, or a protocol | `retry.times`, `step.sql` |
-//! | a choice for a key | `http.version=3` |
-//! | a function of expressions | `function.uuid` |
-//! | a built-in JavaScript module | `module.k6/crypto` |
-//!
-//! The compilers list the entries that a test uses, and a worker lists those in its own tables. A
-//! new entry therefore needs no further declaration. Both lists leave out the *baseline*, the
-//! entries that are older than capabilities, which keeps plans and heartbeats small.
+//! All workers of a cluster run the same [format](crate::PLAN_FORMAT) of plans, so they know the
+//! same keys, functions, and modules. A capability is named after the entry of a test file that
+//! asks for it: `step.sql` after a key, and `http.version=3` after a key with its choice.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// The table and the name of each entry in the baseline.
-static BASELINE: LazyLock<BTreeSet<(&str, &str)>> = LazyLock::new(|| {
-    include_str!("capabilities/baseline.txt")
-        .lines()
-        .filter(|line| !line.starts_with('#'))
-        .filter_map(|line| line.split_once(": "))
-        .flat_map(|(table, entries)| entries.split(' ').map(move |entry| (table, entry)))
-        .collect()
-});
+/// A row of [`KNOWN`].
+struct Capability {
+    name: &'static str,
+    /// The word in a list of what a worker can run.
+    label: &'static str,
+    /// The Cargo feature that a build needs for it.
+    feature: Option<&'static str>,
+}
 
-/// Capabilities that are as old as the baseline, but that only some workers have; one in each line.
-const OPTIONAL: &str = include_str!("capabilities/optional.txt");
+const fn of_feature(name: &'static str, label: &'static str, feature: &'static str) -> Capability {
+    Capability { name, label, feature: Some(feature) }
+}
 
-/// Each line has a capability, and the Cargo feature that a build needs for it.
-const FEATURES: &str = include_str!("capabilities/features.txt");
+const KNOWN: [Capability; 14] = [
+    Capability { name: Capabilities::BROWSER, label: "browser", feature: None },
+    Capability { name: Capabilities::PYTHON, label: "python", feature: None },
+    of_feature(Capabilities::SQL, "sql", "sql"),
+    of_feature("auth.ntlm", "ntlm", "ntlm"),
+    of_feature("http.version=3", "http3", "http3"),
+    of_feature("step.amqp", "amqp", "amqp"),
+    of_feature("step.ftp", "ftp", "ftp"),
+    of_feature("step.kafka", "kafka", "kafka"),
+    of_feature("step.scp", "scp", "ssh"),
+    of_feature("step.sftp", "sftp", "ssh"),
+    of_feature("tls.max=1.0", "openssl", "openssl"),
+    of_feature("tls.max=1.1", "openssl", "openssl"),
+    of_feature("tls.min=1.0", "openssl", "openssl"),
+    of_feature("tls.min=1.1", "openssl", "openssl"),
+];
 
-/// A set of capabilities beyond the baseline. Clones share their memory.
+/// What a plan needs, or what a worker has. Clones share their memory.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Capabilities(Arc<BTreeSet<String>>);
@@ -47,28 +51,18 @@ impl Capabilities {
     pub const PYTHON: &str = "runtime.python";
     /// The build has the clients for PostgreSQL and MySQL.
     pub const SQL: &str = "step.sql";
-    /// Failed requests are logged. The name is that of the key in test files.
-    pub const FAILURE_LOG: &str = "output.failures";
-    /// At the planned end of a load, `graceful_stop` can exceed the worker's limit for stops.
-    pub const LONG_GRACEFUL_STOP: &str = "workflow.graceful_stop=long";
-    /// A client sets the number of VUs while the job runs.
-    pub const DIRECTED: &str = "load.directed";
-    /// There are several client certificates. The name is that of the key in test files.
-    pub const CLIENT_CERTIFICATES: &str = "tls.certs";
-    /// The test chooses the cipher suites.
-    pub const CIPHER_SUITES: &str = "tls.ciphers";
 
-    /// Adds a capability, unless it is in the baseline.
-    pub fn insert(&mut self, name: &str) {
-        let is_in_baseline = name.split_once('.').is_some_and(|entry| BASELINE.contains(&entry));
-        if !is_in_baseline && !self.contains(name) {
-            Arc::make_mut(&mut self.0).insert(name.to_owned());
-        }
+    /// Returns those of a worker that has every feature, a browser, and Python.
+    #[must_use]
+    pub fn all() -> Self {
+        KNOWN.iter().map(|capability| capability.name).collect()
     }
 
-    /// Adds the capability for an entry of a table, unless it is in the baseline.
-    pub fn insert_entry(&mut self, table: &str, entry: &str) {
-        self.insert(&format!("{table}.{entry}"));
+    /// Adds the capability for an entry of a test file, unless every worker can run that entry.
+    pub fn insert(&mut self, name: &str) {
+        if find(name).is_some() && !self.contains(name) {
+            Arc::make_mut(&mut self.0).insert(name.to_owned());
+        }
     }
 
     /// Adds all capabilities of another set.
@@ -89,7 +83,13 @@ impl Capabilities {
     /// Returns the Cargo feature that a build needs for a capability, if it needs one.
     #[must_use]
     pub fn feature_for(name: &str) -> Option<&'static str> {
-        FEATURES.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+        find(name)?.feature
+    }
+
+    /// Returns a Cargo feature that a worker with these capabilities lacks for a plan with those `needs`.
+    #[must_use]
+    pub fn missing_feature(&self, needs: &Self) -> Option<&'static str> {
+        needs.names().filter(|name| !self.contains(name)).find_map(Self::feature_for)
     }
 
     /// Returns whether the set lists this capability.
@@ -104,7 +104,7 @@ impl Capabilities {
         self.0.is_superset(&needs.0)
     }
 
-    /// Returns whether the set has nothing beyond the baseline.
+    /// Returns whether there are none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -115,38 +115,23 @@ impl Capabilities {
         self.0.iter().map(String::as_str)
     }
 
-    /// Returns the capabilities that are newer than the baseline. A worker that lacks one of these
-    /// might ignore it silently.
-    pub fn newer_than_baseline(&self) -> impl Iterator<Item = &str> {
-        self.names().filter(|name| !is_optional(name))
-    }
-
-    /// Returns the capabilities that depend on a worker's build or setup, and not on its release.
-    pub fn optional(&self) -> impl Iterator<Item = &str> {
-        OPTIONAL.lines().filter(|name| self.contains(name))
-    }
-
-    /// Returns one word for each optional capability, such as `python` or `sql`, alphabetically.
+    /// Returns a word for each capability, such as `python` or `sql`, in alphabetical order.
     #[must_use]
     pub fn labels(&self) -> Vec<String> {
-        let mut labels: Vec<String> = self.optional().map(label).collect();
-        labels.sort();
-        labels
+        let labels: BTreeSet<&str> = self.known().map(|capability| capability.label).collect();
+        labels.into_iter().map(str::to_owned).collect()
     }
 
     /// Lists the capabilities in words that can follow "a worker that can run".
     #[must_use]
     pub fn in_words(&self) -> String {
-        let words = self.names().map(|name| match name {
-            Self::PYTHON => "Python".to_owned(),
-            Self::BROWSER => "a browser".to_owned(),
-            _ if is_optional(name) && name.starts_with("step.") => {
-                format!("`{}` steps", label(name))
-            }
-            _ if is_optional(name) => label(name),
-            _ => format!("`{name}`"),
-        });
-        words.collect::<Vec<_>>().join(" and ")
+        let mut words: Vec<String> = self.known().map(Capability::in_words).collect();
+        words.dedup();
+        words.join(" and ")
+    }
+
+    fn known(&self) -> impl Iterator<Item = &'static Capability> {
+        self.names().filter_map(find)
     }
 }
 
@@ -158,17 +143,20 @@ impl<'a> FromIterator<&'a str> for Capabilities {
     }
 }
 
-fn is_optional(name: &str) -> bool {
-    OPTIONAL.lines().any(|optional| optional == name)
+impl Capability {
+    fn in_words(&self) -> String {
+        match self.name {
+            Capabilities::PYTHON => "Python".to_owned(),
+            Capabilities::BROWSER => "a browser".to_owned(),
+            name if name.starts_with("step.") => format!("`{}` steps", self.label),
+            name if name.starts_with("tls.") => "TLS before 1.2".to_owned(),
+            _ => self.label.to_owned(),
+        }
+    }
 }
 
-/// The name of the entry or, for a choice such as a version, that of the table with the choice.
-fn label(name: &str) -> String {
-    let (table, entry) = name.split_once('.').unwrap_or(("", name));
-    match entry.split_once('=') {
-        Some((_key, choice)) => format!("{table}{choice}"),
-        None => entry.to_owned(),
-    }
+fn find(name: &str) -> Option<&'static Capability> {
+    KNOWN.iter().find(|capability| capability.name == name)
 }
 
 #[cfg(test)]
@@ -176,27 +164,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_entries_outside_the_baseline_are_listed() {
-        let used = ["step.get", "function.uuid", "step.sql", "step.teleport", "retry.get"];
+    fn only_what_some_workers_lack_is_a_capability() {
+        let needs = Capabilities::from_iter(["step.get", "step.sql", "http.version=2"]);
 
-        let needs = Capabilities::from_iter(used);
-
-        assert_eq!(Vec::from_iter(needs.names()), ["retry.get", "step.sql", "step.teleport"]);
-        assert_eq!(Vec::from_iter(needs.newer_than_baseline()), ["retry.get", "step.teleport"]);
+        assert_eq!(Vec::from_iter(needs.names()), ["step.sql"]);
     }
 
     #[test]
     fn capabilities_have_plain_names() {
-        let names = ["step.sql", "step.save", Capabilities::PYTHON, "http.version=3"];
+        let names =
+            ["step.sql", Capabilities::PYTHON, "http.version=3", "tls.min=1.0", "tls.max=1.1"];
 
         let capabilities = Capabilities::from_iter(names);
 
-        assert_eq!(capabilities.labels(), ["http3", "python", "sql"]);
-        assert_eq!(capabilities.in_words(), "http3 and Python and `step.save` and `sql` steps");
-    }
-
-    #[test]
-    fn the_baseline_never_grows() {
-        assert_eq!(BASELINE.len(), 782, "workers of earlier releases would ignore a new entry");
+        assert_eq!(capabilities.labels(), ["http3", "openssl", "python", "sql"]);
+        assert_eq!(capabilities.in_words(), "http3 and Python and `sql` steps and TLS before 1.2");
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use hyperscale_model::WorkflowIndex;
 
 use crate::limits::VUS_MAX;
-use crate::{Capabilities, InvalidPlan, LoadKind, Plan, Policies, Slice, Split, Workflow};
+use crate::{InvalidPlan, LoadKind, Plan, Slice, Split, Workflow};
 
 /// A job that needs its director fails after this time without a command.
 pub const DIRECTOR_SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -34,9 +34,7 @@ impl Plan {
         for workflow in &mut self.workflows {
             workflow.is_directed = true;
         }
-        let needs_director = director == Director::Required;
-        self.stated_policies = Some(Policies { needs_director, ..self.policies() });
-        self.needs.insert(Capabilities::DIRECTED);
+        self.policies.needs_director = director == Director::Required;
         Ok(())
     }
 
@@ -49,7 +47,7 @@ impl Plan {
     /// Whether the director decides when the job ends, so that its duration is only a limit.
     #[must_use]
     pub fn is_ended_by_director(&self) -> bool {
-        self.is_directed() && self.policies().runs_until_stopped
+        self.is_directed() && self.policies.runs_until_stopped
     }
 
     /// The position of the core that gets a workflow's first VU, if `cores` take the VUs of a slice
@@ -72,15 +70,12 @@ impl Plan {
     }
 
     pub(crate) fn check_direction(&self) -> Result<(), InvalidPlan> {
-        let has_capability = self.needs.contains(Capabilities::DIRECTED);
-        if !has_capability && !self.is_directed() && !self.policies().needs_director {
+        if !self.is_directed() && !self.policies.needs_director {
             return Ok(());
         }
 
-        if !has_capability || !self.workflows.iter().all(|workflow| workflow.is_directed) {
-            return Err(InvalidPlan::Undirectable(
-                "it must need `load.directed`, and mark all of its workflows as directed",
-            ));
+        if !self.workflows.iter().all(|workflow| workflow.is_directed) {
+            return Err(InvalidPlan::Undirectable("it must mark all of its workflows as directed"));
         }
         self.check_directable()
     }
@@ -123,7 +118,8 @@ mod tests {
         let mut plan = Plan::lost("test", 2);
         plan.set_director(Director::Required).unwrap();
 
-        let partial = Plan { needs: plan.needs.clone(), ..Plan::lost("test", 2) };
+        let mut partial = plan.clone();
+        partial.workflows[1].is_directed = false;
 
         assert_eq!(plan.check_direction(), Ok(()));
         assert!(

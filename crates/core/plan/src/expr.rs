@@ -320,8 +320,7 @@ pub struct Template(pub Vec<Piece>);
 pub enum Piece {
     /// Literal text.
     Text(String),
-    /// A placeholder. Format 1 calls it `hole`.
-    #[serde(alias = "hole")]
+    /// A placeholder.
     Placeholder(Expr),
 }
 

@@ -82,7 +82,7 @@ impl Plan {
     /// Whether the plan records this metric, and no script or custom metric uses its name.
     #[must_use]
     pub fn records(&self, metric: FlowMetric) -> bool {
-        if self.policies().records_own_metrics
+        if self.policies.records_own_metrics
             || self.metrics.iter().any(|custom| custom.name == metric.name())
         {
             return false;

@@ -12,7 +12,7 @@ pub use hyperscale_metrics::{
     Aggregate, BuiltIn, CheckIndex, CheckName, Comparison, DatacenterFilter, Filter, FlowMetric,
     MetricKind, Names, StepIndex, StepName, Tags, Threshold, Unit,
 };
-use hyperscale_model::{BlobHash, Format, JobId, NewerFormat, WorkflowIndex};
+use hyperscale_model::{BlobHash, Format, JobId, RELEASE, WorkflowIndex};
 use serde::{Deserialize, Serialize};
 
 use crate::capabilities::Capabilities;
@@ -27,8 +27,11 @@ use crate::omit::is_default;
 use crate::policies::Policies;
 pub use crate::step::*;
 
-/// The format of [`Plan`] that this version reads and writes.
-pub const PLAN_FORMAT: u32 = 2;
+/// The format of the plans that this release compiles and runs.
+///
+/// A worker would ignore a key, a function, or a module that it does not know. So a release that
+/// adds or changes one raises this number, and the node protocol with it.
+pub const PLAN_FORMAT: u32 = 3;
 
 /// Maximum size of a serialized plan.
 pub const PLAN_BYTES_MAX: usize = 8 << 20;
@@ -86,10 +89,10 @@ pub struct Plan {
     pub thresholds: Vec<Threshold>,
     /// Settings for the whole job.
     pub run: RunSettings,
-    /// Absent in the plans of earlier releases, so read them with [`Self::policies`].
-    #[serde(default, rename = "policies", skip_serializing_if = "Option::is_none")]
-    pub stated_policies: Option<Policies>,
-    /// What a worker must support to run the test.
+    /// The rules of the test's language.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub policies: Policies,
+    /// What a worker must have to run the test.
     #[serde(default, skip_serializing_if = "Capabilities::is_empty")]
     pub needs: Capabilities,
     /// The test file, with [`crate::blanks`] for its credentials. Absent if the test came from a URL.
@@ -107,18 +110,28 @@ pub enum DecodePlanError {
     /// The bytes were not written by [`Plan::to_bytes`].
     #[error("cannot read the plan")]
     Malformed(#[from] serde_json::Error),
-    /// A later release wrote it.
+    /// Another release compiled it.
     #[error(transparent)]
-    Newer(#[from] NewerFormat),
-    /// An earlier release wrote it. `hyperscale-migrate` converts such plans.
-    #[error("the plan has format {found}, but this release runs format {PLAN_FORMAT}")]
-    Older {
-        /// The format that the plan claims.
-        found: u32,
-    },
+    OtherFormat(#[from] OtherPlanFormat),
     /// It exceeds a limit or refers to something that it does not contain.
     #[error("the plan is invalid: {0}")]
     Invalid(InvalidPlan),
+}
+
+/// The format of a plan that this release cannot run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the plan has format {0}, but Hyperscale {RELEASE} runs only format {PLAN_FORMAT}")]
+pub struct OtherPlanFormat(pub u32);
+
+impl OtherPlanFormat {
+    /// Accepts only [`PLAN_FORMAT`].
+    ///
+    /// # Errors
+    ///
+    /// For any other format.
+    pub const fn check(format: u32) -> Result<(), Self> {
+        if format == PLAN_FORMAT { Ok(()) } else { Err(Self(format)) }
+    }
 }
 
 impl Plan {
@@ -164,7 +177,7 @@ impl Plan {
             scripts: Vec::new(),
             thresholds: Vec::new(),
             run: RunSettings::default(),
-            stated_policies: None,
+            policies: Policies::default(),
             needs: Capabilities::default(),
             source: None,
             invocation: None,
@@ -195,10 +208,7 @@ impl Plan {
 
         // A plan of another format may have any shape.
         let Version { format } = serde_json::from_slice(bytes)?;
-        Self::FORMAT.check(format, None)?;
-        if format < PLAN_FORMAT {
-            return Err(DecodePlanError::Older { found: format });
-        }
+        OtherPlanFormat::check(format)?;
 
         let plan: Self = serde_json::from_slice(bytes)?;
         plan.validate().map_err(DecodePlanError::Invalid)?;
@@ -226,10 +236,6 @@ pub struct Script {
     /// Files that it opens, and the chunks of its `SharedArray`s.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub files: Vec<BlobHash>,
-    /// Set if its bundle has parts that a worker of 0.2.0 would ignore, such as arrays. Later
-    /// additions belong in [`Plan::needs`].
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub has_additions: bool,
 }
 
 /// A named load with its steps.

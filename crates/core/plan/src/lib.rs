@@ -51,7 +51,6 @@ mod due;
 pub mod expr;
 mod flow;
 mod home_cores;
-mod implied_policies;
 mod index;
 mod invalid;
 mod invocation;

@@ -1,5 +1,5 @@
 //! Fixed shares of `unique` rows. They apply to sources with `on_end: recycle`, and to jobs without
-//! [work pools](crate::WorkPool): those of one process, and those on nodes of 0.2.0 or older.
+//! [work pools](crate::WorkPool), which are those of one process.
 //!
 //! An iteration that reads `unique` sources makes one *draw*, which gives it a row of each of them.
 //! A workflow's draws are numbered over the whole run and split into [`Slice`]s as its load is, so

@@ -267,8 +267,7 @@ pub enum JsonTemplate {
     Constant(String),
     /// A string with placeholders in it.
     Text(Template),
-    /// A whole value. Format 1 calls it `hole`.
-    #[serde(alias = "hole")]
+    /// A whole value.
     Placeholder(Expr),
     /// A list.
     List(Vec<JsonTemplate>),

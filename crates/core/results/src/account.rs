@@ -379,20 +379,20 @@ fn explain_vu_shortage(workflow: &Workflow) -> Option<String> {
 /// Whether load that is missing for a cause counts toward `max_missing`.
 pub(crate) fn counts_as_missing(plan: &Plan, cause: LoadCause) -> bool {
     use LoadCause::{MaxDuration, NoDescriptors, NoFreeVu, NoPorts, NoRoute};
-    let is_excused = plan.policies().excuses_generator_limits
+    let is_excused = plan.policies.excuses_generator_limits
         && matches!(cause, NoFreeVu | MaxDuration | NoDescriptors | NoPorts | NoRoute);
     !cause.is_intended() && !is_excused && !is_planned_end(plan, cause)
 }
 
 /// Whether a cause is the stop for which a test without a duration has been waiting.
 fn is_planned_end(plan: &Plan, cause: LoadCause) -> bool {
-    plan.policies().runs_until_stopped && matches!(cause, LoadCause::Cancelled | LoadCause::Aborted)
+    plan.policies.runs_until_stopped && matches!(cause, LoadCause::Cancelled | LoadCause::Aborted)
 }
 
 /// The reason why a test cannot pass, if its ramp falls short by more than `max_missing`.
 #[must_use]
 pub fn unreached_peak(plan: &Plan, max_missing: f64) -> Option<String> {
-    let ramp = plan.policies().short_ramp?;
+    let ramp = plan.policies.short_ramp?;
     (ramp.missing_fraction() > max_missing).then(|| ramp.to_string())
 }
 

@@ -45,7 +45,7 @@ pub fn conclude_trial(result: &mut JobResult) -> Option<Search> {
     let mut search = searching.search.clone();
     search.left_s -= std::time::Duration::from_millis(result.summary.run_ms()).as_secs_f64();
     // The gate calls this function first, and the client calls it again on the gate's result. The
-    // trial is then already evaluated, unless the gate is of an earlier release.
+    // trial is then already evaluated.
     if let Some(known) = &result.summary.capacity {
         search.trials.clone_from(&known.trials);
     } else if matches!(result.summary.status, RunStatus::Completed | RunStatus::Cancelled) {

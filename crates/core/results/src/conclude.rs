@@ -50,7 +50,7 @@ impl JobResult {
         self.summary.causes = causes;
         conclude_trial(self);
         compare_builds(self, by_due);
-        self.summary.withhold_pass(self.plan.policies().own_verdict);
+        self.summary.withhold_pass(self.plan.policies.own_verdict);
     }
 
     /// Replaces the metrics after the warm-up, if `by_due` has only coarse histograms for them.

@@ -100,7 +100,7 @@ fn has_pool(plan: &Plan) -> bool {
 
 /// Names the change that gives a workflow more connections.
 fn advice(plan: &Plan, workflow: &Workflow, traffic: Traffic) -> &'static str {
-    let policies = plan.policies();
+    let policies = plan.policies;
     let limits = plan.net.bandwidth.as_ref();
     let has_bandwidth = limits.is_some_and(|limits| limits.of_workflow(&workflow.name).is_some());
 

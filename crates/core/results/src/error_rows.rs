@@ -1,8 +1,8 @@
 //! Builds the rows of the errors table.
 //!
-//! The outcomes of a step say how many requests failed, and the signatures say why. Workers of
-//! older releases report no signatures, so their failures get rows from the step's status codes, or
-//! a row without a specific cause. The rows of a step and outcome therefore always add up.
+//! The outcomes of a step say how many requests failed, and the signatures say why. Failures
+//! without a recorded signature get rows from the step's status codes, or a row without a specific
+//! cause. The rows of a step and outcome therefore always add up.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,8 +54,8 @@ impl JobResult {
         }
     }
 
-    /// The errors that reports show, the most frequent first. They exclude the warm-up. For a result
-    /// of an older release, they are derived from the outcomes and status codes of its steps.
+    /// The errors that reports show, the most frequent first. They exclude the warm-up. If the result
+    /// has none, they are derived from the outcomes and status codes of its steps.
     #[must_use]
     pub fn reported_errors(&self) -> Vec<ErrorSummary> {
         let (errors, steps) = match &self.summary.after_warmup {
@@ -81,13 +81,13 @@ impl JobResult {
 
         for row in &mut rows {
             if row.first_ms.is_none() && row.first_example.is_empty() {
-                self.add_examples_of_older_workers(row);
+                self.add_examples_without_cause(row);
             }
         }
         rows
     }
 
-    fn add_examples_of_older_workers(&self, row: &mut ErrorSummary) {
+    fn add_examples_without_cause(&self, row: &mut ErrorSummary) {
         let mut examples: Vec<&Exchange> = self
             .exchanges
             .iter()

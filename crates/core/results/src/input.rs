@@ -55,7 +55,7 @@ impl SummaryInput<'_> {
     /// The time over which the rates of a step are computed: the running time of its workflow,
     /// unless that is unknown or zero, or the plan asks for the duration of the whole test.
     pub(crate) fn time_of(&self, step: StepIndex) -> Duration {
-        if self.plan.policies().time_base == TimeBase::WholeTest {
+        if self.plan.policies.time_base == TimeBase::WholeTest {
             return self.duration;
         }
 

@@ -149,7 +149,7 @@ impl<'a> PeriodStats<'a> {
 
     /// Whether the period's unanswered requests could make a threshold fail.
     pub(crate) fn is_undecided(&self, result: &JobResult, threshold: &Threshold) -> bool {
-        let may_have_unanswered = result.plan.policies().has_external_requests
+        let may_have_unanswered = result.plan.policies.has_external_requests
             || self.stats.steps.iter().any(|(_, step)| step.unanswered() > 0);
         if !may_have_unanswered
             || threshold.is_about_servers()
@@ -216,7 +216,7 @@ fn repeating_workflows(plan: &Plan) -> Filter {
 /// The mean duration of the iterations in a period, without the workflows that run only once.
 pub(crate) fn mean_iteration_seconds(result: &JobResult, period: &PeriodStats<'_>) -> Option<f64> {
     // Iterations that consist of one request have no metric of their own.
-    if result.plan.has_only_single_requests() && !result.plan.policies().records_own_metrics {
+    if result.plan.has_only_single_requests() && !result.plan.policies.records_own_metrics {
         let latency = crate::Latency::of(&period.latency);
         return (latency.count > 0).then_some(latency.mean / 1e6);
     }

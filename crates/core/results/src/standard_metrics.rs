@@ -34,7 +34,7 @@ pub fn is_standard_metric(plan: &Plan, name: &str) -> bool {
 
     BuiltIn::named(name).is_some()
         || without_tags(name) == FlowMetric::IterationDuration.name()
-        || (plan.policies().records_own_metrics && is_script_metric)
+        || (plan.policies.records_own_metrics && is_script_metric)
 }
 
 /// Whether a metric has a time or the outcome of each request of a script.
@@ -79,7 +79,7 @@ mod tests {
     #[test]
     fn a_custom_metric_may_begin_like_a_standard_one() {
         let policies = Policies { records_own_metrics: true, ..Policies::default() };
-        let plan = Plan { stated_policies: Some(policies), ..crate::sample::result().plan };
+        let plan = Plan { policies, ..crate::sample::result().plan };
 
         for name in ["data_sent", "vus_max", "http_req_failed", "iteration_duration", "checks"] {
             assert!(is_standard_metric(&plan, name), "{name}");

@@ -368,7 +368,7 @@ fn script_warnings(plan: &Plan, stats: &Stats<Histogram>) -> Vec<String> {
         .collect();
 
     let mut warnings: Vec<String> = distinct.into_iter().map(str::to_owned).collect();
-    if plan.policies().has_external_requests {
+    if plan.policies.has_external_requests {
         warnings.extend(crate::python::timed_in_python(stats));
     }
     warnings

@@ -32,8 +32,8 @@ pub struct EffectiveTest {
 }
 
 impl EffectiveTest {
-    /// `origins` are the servers that the metrics name. A client of an earlier release has not
-    /// recorded how it started its test, so only these are known.
+    /// `origins` are the servers that the metrics name. Only these are known if the plan does not
+    /// record how the test was started.
     #[must_use]
     pub fn of(job: JobId, plan: &Plan, origins: &[String]) -> Self {
         let reached = Self {

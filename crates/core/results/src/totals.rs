@@ -174,7 +174,7 @@ impl MetricSummary {
     #[must_use]
     pub fn is_listed(&self, plan: &Plan) -> bool {
         match FlowMetric::named(&self.name).filter(|metric| plan.records(*metric)) {
-            None if plan.policies().names_requests_at_run_time => {
+            None if plan.policies.names_requests_at_run_time => {
                 self.name == LOCUST_REQUESTS && !self.tags.is_empty()
             }
             None => !self.is_built_in(),
@@ -200,7 +200,7 @@ impl MetricSummary {
 /// single series then says more than the merged metric.
 fn has_named_series(plan: &Plan, metric: &str) -> bool {
     FlowMetric::named(metric).is_some_and(|flow| flow.tag().is_some() && plan.records(flow))
-        || (plan.policies().names_requests_at_run_time
+        || (plan.policies.names_requests_at_run_time
             && [LOCUST_REQUESTS, TIMED_IN_PYTHON].contains(&metric))
 }
 

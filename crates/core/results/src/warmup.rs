@@ -11,7 +11,6 @@ use crate::idle::IdleView;
 use crate::number::millis;
 use crate::period::PeriodStats;
 use crate::result::{JobResult, SeriesPoint};
-use crate::step_summary::times_of;
 use crate::summary::{AfterWarmup, checks_of, steps_of, totals_of};
 use crate::timeline::{Lifecycle, replace_rates};
 use crate::totals::{Latency, MetricSummary};
@@ -64,7 +63,7 @@ impl AfterWarmup {
     /// The latency of all steps together.
     #[must_use]
     pub fn latency(&self) -> Latency {
-        times_of(&self.metrics, BuiltIn::Latency)
+        Latency::of_metric(&self.metrics, BuiltIn::Latency)
     }
 
     /// The part of the job's duration that followed the warm-up.

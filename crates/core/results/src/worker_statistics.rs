@@ -41,7 +41,7 @@ type NodeKey = (PartIndex, NodeId);
 #[serde(default)]
 pub struct WorkerStatistics {
     workers: BTreeMap<NodeKey, Worker>,
-    /// The metrics that managers of earlier releases have relayed without naming their worker.
+    /// The metrics that were stored without the name of their worker.
     unidentified: Worker,
     groups: BTreeMap<(PartIndex, WorkflowIndex), PeerGroup>,
     first_windows: BTreeMap<WorkflowIndex, u64>,
@@ -161,8 +161,8 @@ impl WorkerStatistics {
         self.first_windows.get(&workflow).copied()
     }
 
-    /// The steps of each datacenter after the warm-up. Returns `None` without a warm-up, or if a
-    /// gate of an earlier release has counted some of the job's `totals`.
+    /// The steps of each datacenter after the warm-up. Returns `None` without a warm-up, or if some
+    /// of the job's `totals` were stored without it.
     #[must_use]
     pub fn datacenters_after_warmup(
         &self,
@@ -185,7 +185,7 @@ impl WorkerStatistics {
         }
         let workers = self.describe_workers(names);
 
-        // A gate of an earlier release counts requests only in the totals.
+        // Requests that no worker has are only in the totals.
         let mut unidentified = self.unidentified.total.clone();
         unidentified.ended.counts = RequestCounts::of(totals);
         for worker in self.workers.values() {

@@ -60,7 +60,6 @@ pub struct AttemptReport {
     /// The cores that it holds.
     pub cores: u32,
     /// The latest steering version that it has received.
-    #[serde(rename = "steered", default)]
     pub steering_version: u64,
     /// The highest load time that it had reached when that version arrived. It is `None` if the job
     /// was never paused.
@@ -121,7 +120,6 @@ pub struct Assignment {
     /// Number of cores to use.
     pub cores: u32,
     /// The attempt that these cores were first assigned to: this one, or one that shares them.
-    #[serde(rename = "seat")]
     pub allocation: AttemptId,
     /// Iterations of the slice that earlier attempts have begun, or may have.
     pub iterations_done: u64,
@@ -133,7 +131,6 @@ pub struct Assignment {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earlier_counts: Option<IterationCounts>,
     /// If the shard was split from other shards, the number of attempts that those had.
-    #[serde(rename = "forerunners", default)]
     pub ancestor_attempts: u32,
     /// The cores on which the shard began, if the plan keeps its processes.
     #[serde(default, skip_serializing_if = "Option::is_none")]

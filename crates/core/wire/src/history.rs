@@ -12,11 +12,8 @@ use hyperscale_model::{AttemptId, AttemptNumber, ShardId};
 use hyperscale_plan::{Pauses, Slice};
 use serde::{Deserialize, Serialize};
 
-mod stored;
-
 /// A started workflow that has interrupted shards. Times are job times.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(try_from = "stored::StoredHistory")]
 pub struct WorkflowHistory {
     /// The start of its load.
     pub started: Duration,

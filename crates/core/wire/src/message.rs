@@ -48,7 +48,6 @@ pub enum Message {
     /// Blob download, over any link.
     BlobTransfer(BlobTransfer),
     /// Within a datacenter, to confirm the exit of a worker that has lost its link.
-    #[serde(rename = "Witness")]
     ExitProbe(ExitProbe),
     /// The metrics of an attempt for one window; resent until acknowledged.
     Delta(Box<Delta>),
@@ -68,13 +67,11 @@ pub enum Message {
     Managers {
         addresses: BTreeMap<NodeId, SocketAddr>,
         /// Listen addresses of gates and managers, which load must never target.
-        #[serde(rename = "closed", default)]
         protected: BTreeSet<SocketAddr>,
     },
     /// From gates to managers, which pass it on to their workers. Only the drivers read it.
     AddressBook(Box<AddressBook>),
     /// To or from the coordinator of a locustfile, over the links of a manager.
-    #[serde(rename = "Letter")]
     Coordinator(Box<CoordinatorMessage>),
     /// A message was refused because the receiver knows a higher fence.
     StaleFence {
@@ -508,8 +505,6 @@ pub enum GateToGate {
     /// The receiver's proposal will not be committed, as far as the sender can know.
     ProposalRefused { proposal: ProposalId },
     /// An incremental update of a job's metrics, from its owner: apply it to the replica.
-    #[serde(rename = "Copy")]
-    #[strum(serialize = "copy")]
     ReplicaUpdate {
         job: JobId,
         /// The replica's position after the update.
@@ -519,8 +514,6 @@ pub enum GateToGate {
         changes: Vec<u8>,
     },
     /// A snapshot of a job's metrics, as a blob that the sender holds: replace the replica with it.
-    #[serde(rename = "WholeCopy")]
-    #[strum(serialize = "whole_copy")]
     ReplicaSnapshot {
         job: JobId,
         /// The snapshot's position.
@@ -528,12 +521,8 @@ pub enum GateToGate {
         hash: BlobHash,
     },
     /// The sender is the job's new owner: reject earlier owners, and report the replica's position.
-    #[serde(rename = "CopyAsked")]
-    #[strum(serialize = "copy_asked")]
     ReplicaStatusRequest { job: JobId, fence: Fence },
     /// The position of the sender's replica of a job's metrics.
-    #[serde(rename = "CopyHeld")]
-    #[strum(serialize = "copy_held")]
     ReplicaStatus {
         job: JobId,
         /// The fence of the owner that this responds to.
@@ -542,20 +531,12 @@ pub enum GateToGate {
         mark: ReplicaPosition,
     },
     /// Requests a snapshot of a job's metrics.
-    #[serde(rename = "CopyWanted")]
-    #[strum(serialize = "copy_wanted")]
     ReplicaSnapshotRequest { job: JobId },
     /// Forward this to a manager that the sender cannot reach.
-    #[serde(rename = "PassDown")]
-    #[strum(serialize = "pass_down")]
     ForwardToManager { to: NodeId, message: Box<Message> },
     /// A manager's message, forwarded to the owner of its job.
-    #[serde(rename = "PassUp")]
-    #[strum(serialize = "pass_up")]
     ForwardToOwner { from: NodeId, message: Box<Message> },
     /// A client's request, forwarded to the owner of its job.
-    #[serde(rename = "Ask")]
-    #[strum(serialize = "ask")]
     ClientRequest {
         /// Request ID, assigned by the sender.
         number: u64,
@@ -564,15 +545,11 @@ pub enum GateToGate {
         question: Vec<u8>,
     },
     /// Cancels a forwarded request: the client no longer waits for the response.
-    #[serde(rename = "AskDropped")]
-    #[strum(serialize = "ask_dropped")]
     ClientRequestCancelled {
         /// ID of that request.
         number: u64,
     },
     /// The response to a forwarded request.
-    #[serde(rename = "Answer")]
-    #[strum(serialize = "answer")]
     ClientResponse {
         /// ID of that request.
         number: u64,

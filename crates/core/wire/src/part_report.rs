@@ -23,7 +23,6 @@ pub struct PartReport {
     /// The workflows, in the plan's order.
     pub workflows: Vec<WorkflowReport>,
     /// The workflows whose load was interrupted.
-    #[serde(alias = "gaps")]
     pub interrupted: Vec<WorkflowHistory>,
     /// Consumption of unique rows.
     pub rows: Vec<RowsUsed>,

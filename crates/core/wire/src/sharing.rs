@@ -29,12 +29,10 @@ pub struct Usage {
     /// 99th percentile of its iteration start delays in that window.
     pub lag_us: Option<u32>,
     /// Set while its cores are near their limit.
-    #[serde(rename = "strain")]
     pub saturation: Option<Saturation>,
     /// Time in which it has made no progress, while its worker ran.
     pub stalled_ms: u32,
     /// Preparatory work that is making progress and requests a deadline extension.
-    #[serde(rename = "asks_time")]
     pub extension_request: Option<SlowWork>,
     /// Number of extensions of its `setup()` timeout.
     pub setup_extensions: u32,

@@ -14,7 +14,6 @@ use crate::{Demand, NodeLoad, PeerProgress};
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct PeerStatus {
     /// Whether its ledger has been bootstrapped; if so, no node may bootstrap another.
-    #[serde(rename = "is_founded")]
     pub is_bootstrapped: bool,
     /// Datacenters that the gate cannot reach.
     #[serde(default)]

@@ -84,7 +84,7 @@ impl Program for ScriptOp {
 
     fn vus_in_turn(&self, run: &Run) -> Option<u64> {
         let preallocated = self.preallocated_vus(run.workflow())?;
-        (!run.plan().policies().reuses_idle_vus).then(|| run.slice.count(preallocated))
+        (!run.plan().policies.reuses_idle_vus).then(|| run.slice.count(preallocated))
     }
 
     fn prepare_vu(&self, mut vu: Vu) -> Pin<Box<dyn Future<Output = Option<SavedVu>> + '_>> {

@@ -295,9 +295,8 @@ impl Compiler {
         let (mut plan, mut secrets) = extension::base_plan(&self.name, &self.options, sets, files)?;
         plan.scripts = vec![script];
         // The policies give the result k6's rules, such as failing a test only by its thresholds.
-        plan.stated_policies = Some(script_policies(dialect));
-        // Workers must have the built-in modules and the protocols that the script imports.
-        plan.needs.merge(&needs_of(&self.bundle, files.protocols));
+        plan.policies = script_policies(dialect);
+        plan.needs.merge(&needs_of(&self.bundle));
 
         self.add_thresholds(&mut plan)?;
         add_workflows(&mut plan, &self.scenarios, lifecycle, &self.options, dialect)?;
@@ -329,16 +328,7 @@ impl Compiler {
     fn attach_bundle(&self, blobs: &mut Blobs) -> Result<hyperscale_plan::Script, OptionsError> {
         let files = blobs.keys().copied().collect();
         let bytes = serde_json::to_vec(&self.bundle).map_err(OptionsError::SerializeBundle)?;
-
-        // A worker of release 0.2.0 would ignore these features.
-        let rounds_like_k6 = |scenario: &Scenario| {
-            matches!(scenario.load, Load::RampingVus { rounding: Rounding::Reached, .. })
-        };
-        let has_additions = self.inspected.needs_network
-            || self.scenarios.iter().any(rounds_like_k6)
-            || !self.bundle.arrays.is_empty()
-            || !self.bundle.environment.withheld.is_empty();
-        Ok(hyperscale_plan::Script { files, bundle: add_blob(blobs, bytes), has_additions })
+        Ok(hyperscale_plan::Script { files, bundle: add_blob(blobs, bytes) })
     }
 
     /// Adds the thresholds, and the metrics that the option `thresholds` lists only to show them.

@@ -58,7 +58,6 @@ pub use adjustments::{AdjustError, leave_out_thresholds};
 pub use archive::K6_VERSION;
 pub use attachments::bundled_files;
 pub use bundle::variable_names;
-pub use capabilities::supported_capabilities;
 pub use compile::{LifecycleCall, compile};
 pub use error::CompileError;
 pub use files::{DuplicatePath, Files};

@@ -65,10 +65,7 @@ pub fn compile_step_script(
     Ok(ScriptCode {
         bundle: serde_json::to_vec(&bundle).map_err(OptionsError::SerializeBundle)?,
         files: blobs.into_values().collect(),
-        // A worker of release 0.2.0 would ignore uploaded arrays.
-        has_additions: !bundle.arrays.is_empty(),
-        // These are the built-in modules and the protocols that workers must have.
-        needs: needs_of(&bundle, files.protocols),
+        needs: needs_of(&bundle),
         functions: inspected.functions,
     })
 }

@@ -169,15 +169,6 @@ impl Consts {
         })
     }
 
-    /// Returns whether a value, or any value nested in it, is this string.
-    pub(crate) fn has_text(&self, node: &Node, wanted: &str) -> bool {
-        match &node.kind {
-            Kind::Scalar(_) => self.text(node).is_ok_and(|text| text == wanted),
-            Kind::List(items) => items.iter().any(|item| self.has_text(item, wanted)),
-            Kind::Map(entries) => entries.iter().any(|(_, value)| self.has_text(value, wanted)),
-        }
-    }
-
     /// Reads one string or a list of strings, and returns each with its node.
     pub(crate) fn texts<'n>(&self, node: &'n Node) -> Result<Vec<(String, &'n Node)>, Draft> {
         match &node.kind {

@@ -2,8 +2,7 @@
 //!
 //! The `yaml` module parses the text into a tree, `validation` checks that tree against the table in
 //! `keys`, and `compile` builds the plan. The result is a [`Compiled`] test, or [`Diagnostics`] with
-//! advice from `suggestions`. The same table generates the [`reference()`], the [`json_schema`], and
-//! the [`supported_capabilities`] of a worker.
+//! advice from `suggestions`. The same table generates the [`reference()`] and the [`json_schema`].
 //!
 //! This crate does not run tests. Its caller provides files, environment variables, scripts, and the
 //! protocols other than HTTP through [`CompileOptions`].
@@ -28,7 +27,6 @@
 //! assert!(errors.to_string().contains("shop.yaml:3:32"));
 //! ```
 
-mod capabilities;
 mod compile;
 mod consts;
 mod diagnostics;
@@ -42,7 +40,6 @@ mod templates;
 mod validation;
 mod yaml;
 
-pub use capabilities::supported_capabilities;
 pub use compile::script_bandwidth_warnings;
 pub use compile::{
     Adjustments, CallerError, CompileOptions, Compiled, FileRole, ReadFile, ReadScript, ScriptCode,

@@ -10,9 +10,8 @@ mod kinds;
 
 use hyperscale_plan::Capabilities;
 use hyperscale_protocol::Registry;
-use hyperscale_protocol::spec::{Kind, Section};
+use hyperscale_protocol::spec::{Key, Kind, Section};
 
-use crate::capabilities::add_key;
 use crate::consts::{Consts, expected};
 use crate::diagnostics::{Collector, Draft, Span};
 use crate::keys::{keys_of, section_named};
@@ -24,7 +23,7 @@ pub(crate) struct Validator<'a> {
     pub(crate) protocols: Registry,
     pub(crate) consts: &'a Consts,
     pub(crate) collector: &'a mut Collector,
-    /// Collects the keys and choices that the file uses, which its workers must support.
+    /// Collects the keys and choices of the file that only some workers can run.
     pub(crate) needs: &'a mut Capabilities,
 }
 
@@ -50,6 +49,15 @@ impl<'n> Place<'n> {
 }
 
 impl Validator<'_> {
+    /// Notes the capabilities that are named after a key, or after its chosen word.
+    fn add_needs(&mut self, section: &Section, key: &Key, value: &Node) {
+        let name = format!("{}.{}", section.name, key.name);
+        self.needs.insert(&name);
+        if let Ok(choice) = self.consts.text(value) {
+            self.needs.insert(&format!("{name}={choice}"));
+        }
+    }
+
     /// Validates a mapping and everything in it. Missing keys are reported at `parent_key`.
     pub(crate) fn check_section(
         &mut self,
@@ -75,9 +83,7 @@ impl Validator<'_> {
             // For a step, `keys_of` adds one key for each protocol, such as `grpc`.
             match keys_of(self.protocols, section).find(|known| known.name == place.key) {
                 Some(known) => {
-                    // Record the key and its chosen word among the features that the test needs.
-                    let is_chosen = |choice: &str| self.consts.has_text(value, choice);
-                    add_key(self.needs, section, known, &is_chosen);
+                    self.add_needs(section, known, value);
                     self.check_value(value, &known.kind, place);
                 }
                 None => {

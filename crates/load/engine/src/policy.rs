@@ -12,7 +12,7 @@ const SHORT_PAUSE_MAX: Duration = Duration::from_secs(3);
 
 /// Returns the longest pause of the generator that a test does not count as missing load.
 pub(crate) fn tolerated_pause(plan: &Plan) -> Duration {
-    if plan.policies().tolerates_generator_pauses { SHORT_PAUSE_MAX } else { Duration::ZERO }
+    if plan.policies.tolerates_generator_pauses { SHORT_PAUSE_MAX } else { Duration::ZERO }
 }
 
 /// Engine options that depend on the language of a workflow. The default suits test files.

@@ -183,9 +183,8 @@ fn check_map(entries: &[(String, Ast)], names: &Names<'_>) -> Result<Typed, Expr
     Ok(Typed { expr: Expr::Map(compiled), ty: Ty::Map })
 }
 
-/// Drops the spelling of a number such as `1.50`: an operator needs only its value, and workers of
-/// earlier releases cannot read a [`Value::Written`]. Long numbers, which could lose digits, and
-/// codes such as `007` keep their spelling.
+/// Drops the spelling of a number such as `1.50`, so that an operator need not parse it for each
+/// request. Long numbers, which could lose digits, and codes such as `007` keep their spelling.
 fn plain_operand(typed: Typed) -> Box<Expr> {
     Box::new(match typed.expr {
         Expr::Literal(Value::Written(number))

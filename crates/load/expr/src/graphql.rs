@@ -1,7 +1,5 @@
 //! Errors in GraphQL results, which servers send with the status 200.
 
-use hyperscale_plan::expr::{Expr, Function};
-
 use crate::Json;
 
 /// The first error in a result, or in a list of them such as the events of a subscription.
@@ -17,14 +15,6 @@ pub fn graphql_error(json: Json<'_>) -> Option<String> {
         Some(_) => results().find_map(result_error),
         None => Some("the response has no result".to_owned()),
     }
-}
-
-/// Whether a condition is about `json("$.errors").size()`. The first error says more than their
-/// number.
-pub(crate) fn counts_errors(condition: &Expr) -> bool {
-    let errors = Expr::Call(Function::Json, vec![Expr::Literal("$.errors".into())]);
-    let size = Expr::Call(Function::Size, vec![errors]);
-    matches!(condition, Expr::Binary(_, left, _) if **left == size)
 }
 
 fn result_error(result: Json<'_>) -> Option<String> {

@@ -398,9 +398,8 @@ pub struct EventLimit {
     pub until: Option<String>,
     /// Until this number of events has arrived.
     pub count: Option<u64>,
-    /// Only events with a value at this JSON pointer count. In a plan it is a separate key, so that
-    /// earlier releases reject it instead of ignoring it.
-    #[serde(skip)]
+    /// Only events with a value at this JSON pointer count.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub having: Option<String>,
 }
 

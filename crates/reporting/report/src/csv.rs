@@ -131,7 +131,7 @@ impl<'a> SeriesWriter<'a> {
 
         // A locustfile names its requests while it runs. Each name is recorded as a part of a step,
         // and gets a row instead of that step.
-        let rows: Vec<_> = if plan.policies().names_requests_at_run_time {
+        let rows: Vec<_> = if plan.policies.names_requests_at_run_time {
             point.stats.steps_and_parts().collect()
         } else {
             point.stats.steps.iter().map(|(index, stats)| (*index, None, stats)).collect()

@@ -51,7 +51,7 @@ fn needs_chart(metric: &MetricSummary, plan: &Plan) -> bool {
     let is_total = metric.tags.is_empty() && !name.contains([':', '{']);
     // The merged duration of different groups is meaningless.
     let merges_groups =
-        plan.policies().records_own_metrics && name == FlowMetric::GroupDuration.name();
+        plan.policies.records_own_metrics && name == FlowMetric::GroupDuration.name();
 
     metric.is_listed(plan) && is_total && !merges_groups && !is_standard_metric(plan, name)
 }
@@ -116,7 +116,7 @@ mod tests {
     #[test]
     fn a_custom_metric_gets_a_chart_even_if_it_begins_like_a_standard_one() {
         let policies = Policies { records_own_metrics: true, ..Policies::default() };
-        let plan = Plan { stated_policies: Some(policies), ..crate::sample::result().plan };
+        let plan = Plan { policies, ..crate::sample::result().plan };
 
         for (name, has_chart) in [
             ("data_rows", true),

@@ -141,7 +141,7 @@ pub fn outline_with(
 
     // The plan of a locustfile says nothing about what its tasks do.
     let mut notes = Vec::new();
-    if plan.policies().iterations_are_tasks {
+    if plan.policies.iterations_are_tasks {
         notes.push("the estimates assume one request for each task, and no wait time".to_owned());
     }
 

@@ -288,7 +288,6 @@ fn a_director_raises_a_job_from_no_vus_and_ends_it_with_nothing_missing() {
     let mut submission: Value =
         serde_json::from_str(&crate::jobs::submission(&test, "directed")).unwrap();
     let plan = &mut submission["plan"];
-    plan["needs"] = json!(["load.directed"]);
     plan["workflows"][0]["load"]["vus"] = json!(0);
     for workflow in plan["workflows"].as_array_mut().unwrap() {
         workflow["is_directed"] = json!(true);

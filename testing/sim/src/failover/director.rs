@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use hyperscale_api::Directive;
 use hyperscale_model::{SplitMix, Time};
-use hyperscale_plan::{Director, Load, Plan, Policies, Rounding, Split, Stage};
+use hyperscale_plan::{Director, Load, Plan, Rounding, Split, Stage};
 
 use super::draw::{aim_fault, draw_case};
 use super::run_case;
@@ -27,7 +27,6 @@ const CALM: Time = Time::from_secs(80);
 pub(crate) fn run(seed: u64, options: &Options) -> RunRecord {
     let mut random = SplitMix::new(seed.rotate_left(24) ^ 0xd1);
     let (mut scenario, mut faults) = draw_case(seed);
-    scenario.fleet = scenario.fleet.with_directed_loads();
     make_directed(&mut random, &mut scenario.tests[0]);
     if seed % 8 == 3 {
         lose_director_early(&mut random, &mut scenario.tests[0]);
@@ -83,7 +82,7 @@ fn make_directed(random: &mut SplitMix, test: &mut Test) {
     steers.iter_mut().for_each(|steer| steer.scale.clear());
 
     let runs_until_stopped = random.chance(0.5);
-    plan.stated_policies = Some(Policies { runs_until_stopped, ..plan.policies() });
+    plan.policies.runs_until_stopped = runs_until_stopped;
     let marked = plan.set_director(one_of(random, &[Director::Optional, Director::Required]));
     assert_eq!(marked, Ok(()), "the drawn plan must allow a director");
 

@@ -136,8 +136,7 @@ impl Oracle {
     /// DIR-3: a job that needs its director stops once that has been silent for too long.
     pub(super) fn check_silent_directors(&self, now: Time, excused_until: Time) -> CheckResult {
         for (id, job) in &self.gates.jobs {
-            let needs_director =
-                self.plan_of(*id).is_some_and(|plan| plan.policies().needs_director);
+            let needs_director = self.plan_of(*id).is_some_and(|plan| plan.policies.needs_director);
             let is_running = !job.is_stopping() && job.parts.iter().any(|(_, end)| end.is_none());
 
             if needs_director

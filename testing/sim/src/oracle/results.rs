@@ -180,7 +180,7 @@ fn check_breakdowns(id: JobId, result: &JobResult) -> CheckResult {
 /// The stages add up to the accounts of the workflows that have a schedule.
 fn check_stages(id: JobId, result: &JobResult) -> CheckResult {
     // The account of a test that runs until it is stopped leaves out the load after the stop.
-    if result.plan.policies().runs_until_stopped {
+    if result.plan.policies.runs_until_stopped {
         return Ok(());
     }
 

@@ -173,7 +173,7 @@ pub(crate) fn empty_plan(name: String) -> Plan {
         scripts: Vec::new(),
         thresholds: Vec::new(),
         run: RunSettings::default(),
-        stated_policies: None,
+        policies: Default::default(),
         needs: Default::default(),
         source: None,
         invocation: None,

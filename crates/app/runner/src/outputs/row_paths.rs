@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use hyperscale_k6::Script;
-use hyperscale_plan::{Capabilities, SavedFile, SavedFormat};
+use hyperscale_plan::{SavedFile, SavedFormat};
 use hyperscale_system::files::check_name;
 use hyperscale_yaml::Compiled;
 
@@ -41,7 +41,6 @@ pub fn outputs_for(
 
     if outs.iter().any(|out| out.rows() == Some(&RowOutput::Failures)) {
         test.plan.run.logs_failures = true;
-        test.plan.needs.insert(Capabilities::FAILURE_LOG);
     }
     Ok(outs)
 }

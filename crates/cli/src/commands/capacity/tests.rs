@@ -90,18 +90,6 @@ fn the_default_time_limit_fits_and_a_short_one_causes_a_warning() {
 }
 
 #[test]
-fn only_a_long_journey_needs_workers_that_allow_a_long_graceful_stop() {
-    for (pause, is_needed) in [("5s", false), ("40s", true)] {
-        let test = JOURNEY.replace("LOAD", LOW_RATE).replace("40s", pause);
-
-        let plan = prepare(&test, &[]).unwrap().first().plan;
-
-        let capability = hyperscale_plan::Capabilities::LONG_GRACEFUL_STOP;
-        assert_eq!(plan.needs.contains(capability), is_needed, "{pause}");
-    }
-}
-
-#[test]
 fn steps_with_captures_are_never_left_out() {
     let test = JOURNEY
         .replace("LOAD", TEN_VUS)

@@ -29,7 +29,7 @@ impl Gate {
 
     /// Proposes to stop a job that needs its director, once that has been silent for too long.
     pub(super) fn review_director(&mut self, now: Time, job: JobId) {
-        if !self.owned_jobs.get(&job).is_some_and(|owned| owned.plan.policies().needs_director) {
+        if !self.owned_jobs.get(&job).is_some_and(|owned| owned.plan.policies.needs_director) {
             return;
         }
         let accepts_commands = self.why_not_ready().is_none();

@@ -18,7 +18,7 @@ pub(super) fn evaluation_failure(
     totals: &Stats<SparseHistogram>,
 ) -> Option<ThresholdView> {
     // A script may have its own metric of this name.
-    if plan.policies().fails_only_by_thresholds {
+    if plan.policies.fails_only_by_thresholds {
         return None;
     }
 

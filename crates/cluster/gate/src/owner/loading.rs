@@ -12,7 +12,6 @@ use hyperscale_wire::PartReport;
 
 use super::export::Exporting;
 use crate::Gate;
-use crate::config::GateConfig;
 use crate::io::{Event, Output};
 use crate::owner::attachments::MissingAttachments;
 use crate::owner::{OwnedJob, PartProgress};
@@ -27,32 +26,32 @@ impl Gate {
     pub(crate) fn load_job(&mut self, now: Time, job: JobId, fence: Fence) -> bool {
         let Some(state) = self.state.jobs.get(&job) else { return true };
         let Some(bytes) = self.blobs.get(state.plan) else { return false };
-        let plan = Plan::from_bytes(bytes).map_err(|error| {
-            if let DecodePlanError::Older { found } = error {
-                PlanUnavailable::OlderFormat { found }
-            } else {
-                PlanUnavailable::Unreadable(error)
-            }
-        });
-        self.load_job_with_plan(now, job, fence, plan);
+        let (plan, error) = match Plan::from_bytes(bytes) {
+            Ok(plan) => (Some(plan), None),
+            // Such a plan cannot run, but it still gives the stored metrics their names.
+            Err(DecodePlanError::OtherFormat(_)) => match hyperscale_migrate::plan(bytes) {
+                Ok(plan) => (Some(plan), Some(PlanUnavailable::EarlierRelease)),
+                Err(error) => (None, Some(PlanUnavailable::Unconverted(error))),
+            },
+            Err(error) => (None, Some(PlanUnavailable::Unreadable(error))),
+        };
+        self.load_job_with_plan(now, job, fence, plan, error);
         true
     }
 
-    /// Takes ownership of a job. If `plan` is an error, the job fails with that reason.
+    /// Takes ownership of a job. With a `plan_error`, the job fails for that reason.
     pub(crate) fn load_job_with_plan(
         &mut self,
         now: Time,
         job: JobId,
         fence: Fence,
-        plan: Result<Plan, PlanUnavailable>,
+        plan: Option<Plan>,
+        plan_error: Option<PlanUnavailable>,
     ) {
         let Some(state) = self.state.jobs.get(&job) else { return };
-        let (plan, plan_error) = match plan {
-            Ok(plan) => (Arc::new(plan), None),
-            // The placeholder plan lets the owner end the job with a result.
-            Err(error) => (Arc::new(Plan::lost(&state.name, 0)), Some(error)),
-        };
-        let secrets = decrypt_secrets(&self.config, job, state).unwrap_or_else(|| {
+        // The placeholder lets the owner end the job with a result.
+        let plan = Arc::new(plan.unwrap_or_else(|| Plan::lost(&state.name, 0)));
+        let secrets = open(&self.config.secret_key, job, &state.sealed).unwrap_or_else(|_| {
             let error = "they were encrypted with another cluster key".to_owned();
             self.outputs.push(Output::Event(Event::Malformed { what: "sealed secrets", error }));
             Secrets::default()
@@ -125,12 +124,6 @@ impl OwnedJob {
             self.add_job_event(Duration::ZERO, "datacenter", text);
         }
     }
-}
-
-/// Decrypts a job's secrets with the cluster key, or with the key that earlier releases used.
-fn decrypt_secrets(config: &GateConfig, job: JobId, state: &Job) -> Option<Secrets> {
-    let mut keys = std::iter::once(&config.secret_key).chain(&config.own_key);
-    keys.find_map(|key| open(key, job, &state.sealed).ok())
 }
 
 /// The progress of each part, from the reports in a replica. The replica may lack the newest parts.

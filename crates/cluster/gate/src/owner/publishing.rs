@@ -150,7 +150,6 @@ impl Gate {
             result: hash,
             status,
             verdict: result.content.summary.verdict,
-            is_inconclusive: false,
             partial: result.is_partial,
             at,
         };

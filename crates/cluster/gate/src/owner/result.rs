@@ -8,7 +8,7 @@ use std::time::Duration;
 use hyperscale_api::RequestErrorKind;
 use hyperscale_metrics::{Histogram, SparseHistogram, Stats};
 use hyperscale_model::{EndStatus, JobId, PartIndex, RELEASE, Time, Verdict, WorkflowIndex};
-use hyperscale_plan::{Capabilities, IdleCause, Load, Plan, Split};
+use hyperscale_plan::{IdleCause, Load, Plan, Split};
 use hyperscale_results::timeline::{Clock, JobProgress, StageInput, StageView};
 use hyperscale_results::{
     AccountView, Charts, DatacenterFigures, DatacenterSkew, GapView, GeneratorSaturation, IdleView,
@@ -318,7 +318,7 @@ impl OwnedJob {
                 metrics.with_overdue(point.stats.clone())
             }),
             // A script's summary adds up the series, unless it finds exact values here.
-            script_totals: if is_coarse && self.plan.policies().records_own_metrics {
+            script_totals: if is_coarse && self.plan.policies.records_own_metrics {
                 metrics.totals.series.clone()
             } else {
                 Vec::new()
@@ -344,7 +344,7 @@ impl OwnedJob {
             last.stats.merge(&metrics.dropped);
         }
         // The k6 runtime records a `vus` metric itself. Otherwise, it is derived from the series.
-        if !result.plan.policies().records_own_metrics {
+        if !result.plan.policies.records_own_metrics {
             result.count_vus();
         }
 
@@ -372,8 +372,7 @@ impl OwnedJob {
         let mut plan = self.plan.without_credentials(&self.secrets);
 
         // Without a command, the run is the same test as one that could not have received any.
-        if state.direction.is_unused() && !plan.policies().needs_director {
-            plan.needs.remove(Capabilities::DIRECTED);
+        if state.direction.is_unused() && !plan.policies.needs_director {
             for workflow in &mut plan.workflows {
                 workflow.is_directed = false;
             }

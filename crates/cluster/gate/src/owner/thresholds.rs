@@ -296,7 +296,7 @@ impl OwnedJob {
 
         let is_final = round.end.is_some();
         let has_failing_estimate = matches!(doubt, Some(Doubt::Underrepresented(_)));
-        let inconclusive = if is_final && !counts && !self.plan.policies().passes_without_data {
+        let inconclusive = if is_final && !counts && !self.plan.policies.passes_without_data {
             Some(NEVER_BEGAN.to_owned())
         } else {
             doubt.map(|doubt| doubt.to_string())
@@ -495,7 +495,7 @@ impl OwnedJob {
         unjudged: &UnjudgedFailures,
         accounts: &[AccountView],
     ) {
-        if self.plan.steps.is_empty() || self.plan.policies().fails_only_by_thresholds {
+        if self.plan.steps.is_empty() || self.plan.policies.fails_only_by_thresholds {
             return;
         }
 
@@ -524,7 +524,7 @@ impl OwnedJob {
             let has_sent = totals.steps.iter().any(|(_, step)| step.bytes_out > 0);
             if outcomes.failed() == outcomes.ended() && (unjudged.count() > 0 || !has_sent) {
                 failures.push("all requests failed".to_owned());
-            } else if self.plan.policies().separates_lifecycle
+            } else if self.plan.policies.separates_lifecycle
                 && unjudged.spoil_whole_load(&self.plan, totals)
             {
                 failures.push("all requests outside the setup and teardown failed".to_owned());

@@ -4,11 +4,11 @@ use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use hyperscale_metrics::{Batch, Delta, Period};
+use hyperscale_metrics::{Batch, Period};
 use hyperscale_model::AttemptId;
 use hyperscale_results::EventRecord;
 use hyperscale_wire::{EncodeError, PartReport, ReplicaPosition, encode_value, join_encoded};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use crate::export_progress::Exported;
 use crate::statistics::Statistics;
@@ -23,7 +23,6 @@ pub(crate) const EVENTS_MAX: usize = 1_000;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Checkpoint<'a> {
     pub(crate) mark: ReplicaPosition,
-    #[serde(deserialize_with = "of_any_release")]
     pub(crate) statistics: Cow<'a, Statistics>,
     pub(crate) events: Cow<'a, VecDeque<EventRecord>>,
     pub(crate) last_event: u64,
@@ -79,9 +78,6 @@ impl Checkpoint<'static> {
             Change::Batch(batch) => {
                 self.statistics.to_mut().add(&batch);
             }
-            Change::Delta(delta) => {
-                self.statistics.to_mut().add_delta(&delta);
-            }
             Change::Event(event) => {
                 if event.id > self.last_event {
                     self.last_event = event.id;
@@ -113,8 +109,6 @@ impl Checkpoint<'static> {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Change {
     Batch(Box<Batch>),
-    /// Only releases up to 0.3.0 have written this.
-    Delta(Box<Delta>),
     Event(EventRecord),
     /// New value of [`Checkpoint::steers`].
     Steers(usize),
@@ -131,13 +125,6 @@ pub(crate) enum Change {
         attempt: AttemptId,
         at: Duration,
     },
-}
-
-/// Reads stored metrics, and upgrades those that an earlier release has written.
-fn of_any_release<'a, 'de, D: Deserializer<'de>>(from: D) -> Result<Cow<'a, Statistics>, D::Error> {
-    let mut statistics = Statistics::deserialize(from)?;
-    statistics.upgrade();
-    Ok(Cow::Owned(statistics))
 }
 
 /// Appends an event, and drops the oldest one if the list is full.

@@ -208,7 +208,7 @@ impl Gate {
         let Some(takeover) = self.replicas.takeovers.get_mut(&job) else { return false };
         let wait = takeover.plan_missing.get_or_insert(PlanWait { since: now, asked_at: now });
         if now >= wait.since + self.config.stop_wait {
-            self.load_job_with_plan(now, job, fence, Err(PlanUnavailable::Lost));
+            self.load_job_with_plan(now, job, fence, None, Some(PlanUnavailable::Lost));
             return true;
         }
 

@@ -161,21 +161,12 @@ impl State {
                 self.fenced_job(*job, *fence)?.end_part(*part, end.clone())?;
             }
 
-            Entry::JobEnded {
-                job,
-                fence,
-                result,
-                status,
-                verdict,
-                is_inconclusive,
-                partial,
-                at,
-            } => {
+            Entry::JobEnded { job, fence, result, status, verdict, partial, at } => {
                 let job = self.fenced_job(*job, *fence)?;
                 require(!job.has_open_parts())?;
                 job.ended = Some(JobEnd {
                     status: status.clone(),
-                    verdict: if *is_inconclusive { Verdict::Inconclusive } else { *verdict },
+                    verdict: *verdict,
                     partial: *partial,
                     at: *at,
                     result: *result,
@@ -240,11 +231,11 @@ impl State {
     }
 
     fn add_annotation(&mut self, mark: &Annotation) -> Option<()> {
-        require(!self.marks.contains(mark))?;
-        if self.marks.len() >= ANNOTATIONS_MAX {
-            self.marks.remove(0);
+        require(!self.annotations.contains(mark))?;
+        if self.annotations.len() >= ANNOTATIONS_MAX {
+            self.annotations.remove(0);
         }
-        self.marks.push(mark.clone());
+        self.annotations.push(mark.clone());
 
         // The state has a job only for some time after its end, so there may be none to forget.
         if mark.what == AnnotationContent::Deletion {

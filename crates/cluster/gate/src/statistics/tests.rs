@@ -1,9 +1,14 @@
-use hyperscale_metrics::{Account, AccountInputs, LoadMeasure, WindowStats};
+use hyperscale_metrics::{Delta, WindowStats};
 use hyperscale_model::{AttemptNumber, JobId, ShardId};
 use hyperscale_wire::{decode_value, encode_value};
 
 use super::*;
-use crate::replicas::Checkpoint;
+
+impl Statistics {
+    fn add_delta(&mut self, delta: &Delta) -> bool {
+        self.add(&Batch::from(delta))
+    }
+}
 
 fn delta(seq: u64) -> Delta {
     let shard = ShardId {
@@ -208,44 +213,4 @@ fn sta_04_deltas_after_a_missing_one_are_not_counted() {
     let acknowledged = statistics.take_acknowledgments();
     assert_eq!(acknowledged, [after_first_delta(attempt)]);
     assert_eq!(statistics.merged().iterations, 2);
-}
-
-/// The account of the first workflow, after two restarts from a checkpoint without accounts.
-fn account_after_upgrade(second: WorkflowIndex) -> Account {
-    let mut checkpoint = Checkpoint::empty(Duration::from_secs(1));
-    let statistics = checkpoint.statistics.to_mut();
-    let (mut drained, mut next) = (delta(1), delta(1));
-    let figures = &mut drained.stats.stats;
-    (figures.iterations_cut, figures.dropped, figures.dropped_late) = (3, 5, 1);
-    (next.attempt.number, next.attempt.shard.workflow) = (AttemptNumber(2), second);
-    assert!(statistics.add_delta(&drained) && statistics.add_delta(&next));
-    statistics.sources.values_mut().for_each(|it| it.reported = AttemptTotals::default());
-    for _ in 0..2 {
-        checkpoint = decode_value(&encode_value(&checkpoint).unwrap()).unwrap();
-    }
-    let sources = checkpoint.statistics.sources.iter();
-    let own = sources.filter(|(id, _)| id.shard.workflow == WorkflowIndex(0));
-    let evidence = AccountInputs {
-        measure: LoadMeasure::Iterations,
-        planned: 12,
-        attempts: own.map(|(id, source)| ((0, id.number.0), &source.reported)).collect(),
-        interruptions: Vec::new(),
-        remainder_cause: LoadCause::Unexplained,
-    };
-    Account::of(&evidence).0
-}
-
-#[test]
-fn cut_and_dropped_iterations_of_an_earlier_release_are_counted_once() {
-    let account = account_after_upgrade(WorkflowIndex(0));
-
-    assert_eq!((account.done, account.cut, account.iterations), (4, 3, 7));
-    assert_eq!(account.missing, [(LoadCause::NoFreeVu, 4), (LoadCause::GeneratorLate, 1)]);
-}
-
-#[test]
-fn totals_of_several_workflows_go_to_none_of_them() {
-    let account = account_after_upgrade(WorkflowIndex(1));
-
-    assert_eq!((account.cut, account.missing), (0, vec![(LoadCause::EarlierRelease, 10)]));
 }

@@ -640,6 +640,10 @@ fn a_lost_worker_is_called_by_its_name() {
 
 #[test]
 fn a_gap_that_an_earlier_release_has_stored_keeps_its_times_and_its_amount() {
+    #[derive(serde::Deserialize)]
+    enum Change {
+        Report { interrupted: Vec<WorkflowHistory> },
+    }
     #[derive(serde::Serialize)]
     struct Position {
         attempt: AttemptNumber,
@@ -672,8 +676,12 @@ fn a_gap_that_an_earlier_release_has_stored_keeps_its_times_and_its_amount() {
         stretch: Position { attempt: lost.number, begins_at: 0, until: 17 * MICROS, scale: 1.0 },
     };
 
-    let history = hyperscale_wire::decode_value(&hyperscale_wire::encode_value(&stored).unwrap());
-    let gaps = finish(&mut rig, part, vec![history.unwrap()]);
+    let changes = [BTreeMap::from([("Report", BTreeMap::from([("gaps", [stored])]))])];
+    let changes = hyperscale_wire::encode_value(&changes).unwrap();
+
+    let mut changes = hyperscale_migrate::checkpoint_changes(&changes).unwrap();
+    let Change::Report { interrupted } = changes.remove(0);
+    let gaps = finish(&mut rig, part, interrupted);
 
     assert_eq!(periods(&gaps), [("w0", 5_000..17_000)]);
     assert_eq!(amounts(&gaps), [(LoadCause::WorkerLost, 12.0)]);

@@ -253,7 +253,7 @@ impl Manager {
         // A slice can be subdivided only a limited number of times.
         let can_be_split =
             || slice.split_evenly(2).iter().all(|half| half.within(&part.rows).is_valid());
-        let keeps_processes = self.plans.get(&part.plan)?.policies().keeps_processes;
+        let keeps_processes = self.plans.get(&part.plan)?.policies.keeps_processes;
         if !may_grow || keeps_processes || !can_be_split() {
             return None;
         }

@@ -152,7 +152,7 @@ impl Manager {
         let workers_required = self.workers_required(now, pool, ready)?.min(useful);
         check_worker_count(pool, claimant, &selected, workers_required)?;
 
-        if plan.policies().core_spread == CoreSpread::SameMixOnEachCore {
+        if plan.policies.core_spread == CoreSpread::SameMixOnEachCore {
             // The largest workflow takes all cores, and the others share them afterwards.
             if let Some(largest) = requests.iter_mut().max_by_key(|request| request.useful_cores())
             {
@@ -236,7 +236,7 @@ fn place_on_cores_of_part(
     portion: Option<u32>,
 ) -> Vec<Placement> {
     let mut request = core_request(view);
-    if view.plan.policies().core_spread == CoreSpread::SameMixOnEachCore {
+    if view.plan.policies.core_spread == CoreSpread::SameMixOnEachCore {
         request.cores.get_or_insert(u32::MAX);
     }
     let total_vus =

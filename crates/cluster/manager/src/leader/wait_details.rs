@@ -95,7 +95,7 @@ impl Manager {
 
         // An operator who adds a worker has to know how to set it up.
         if details.workers_capable == 0 {
-            details.missing.merge(&needs.optional().collect());
+            details.missing.merge(needs);
         }
         details
     }

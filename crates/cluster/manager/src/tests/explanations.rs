@@ -125,7 +125,7 @@ fn a_running_workflow_without_workers_is_reported_as_interrupted() {
 #[test]
 fn a_wait_has_the_refusal_of_a_present_worker() {
     let mut plan = for_two_workers(vec![with_vus("a", 1)]);
-    plan.needs.insert("step.save");
+    plan.needs.insert(Capabilities::SQL);
     let mut bench = started(&plan, &[WORKER]);
     let (attempt, _) = bench.open()[0];
     // A worker without a free core gets no second offer.
@@ -142,15 +142,17 @@ fn a_wait_has_the_refusal_of_a_present_worker() {
 
 #[test]
 fn a_status_groups_workers_unless_there_are_too_many_groups() {
-    let capabilities = Capabilities::from_iter([Capabilities::PYTHON, "step.save"]);
+    let capabilities = Capabilities::from_iter([Capabilities::PYTHON]);
     let mut bench = Bench { capabilities: capabilities.clone(), ..Bench::new() };
     bench.connect_gate();
     bench.connect_worker(WORKER);
     bench.connect_worker(OTHER);
 
     let known = bench.status();
-    for number in 0..WORKER_GROUPS_MAX as u64 {
-        bench.capabilities = Capabilities::from_iter([format!("step.own_{number}").as_str()]);
+    let all = Capabilities::all();
+    for number in 0..=WORKER_GROUPS_MAX as u64 {
+        let chosen = all.names().zip(0..).filter(|(_, bit)| number >> bit & 1 == 1);
+        bench.capabilities = chosen.map(|(name, _)| name).collect();
         bench.connect_worker(NodeId(SPARE.0 + number));
     }
 
@@ -163,9 +165,7 @@ fn a_status_groups_workers_unless_there_are_too_many_groups() {
 fn the_largest_status_fits_in_a_frame() {
     let mut bench = started(&for_two_workers(vec![with_vus("a", 4)]), &[WORKER]);
     let mut status = bench.status();
-    let names: Vec<String> = (0..200).map(|number| format!("function.addition_{number}")).collect();
-    let group =
-        WorkerGroup { capabilities: names.iter().map(String::as_str).collect(), free_cores: 64 };
+    let group = WorkerGroup { capabilities: Capabilities::all(), free_cores: 64 };
     let seat = SeatLoad { seat: 1, job: part().job, cores: 64, busy: 100 };
     let mut worker = status.nodes[1].clone();
     worker.name = "w".repeat(253);

@@ -371,8 +371,7 @@ fn the_history_of_a_lost_worker_says_when_the_job_was_stopped() {
 #[test]
 fn a_directed_load_starts_on_all_workers() {
     let load = Load::ExternallyControlled { vus: 0, max_vus: 1, duration: 60 * SECOND };
-    let capabilities = Capabilities::from_iter([Capabilities::DIRECTED]);
-    let mut bench = Bench { capabilities, ..Bench::new() };
+    let mut bench = Bench::new();
     bench.connect_gate();
     bench.connect_worker(WORKER);
     bench.connect_worker(OTHER);

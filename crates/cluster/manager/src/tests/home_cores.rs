@@ -17,7 +17,7 @@ fn workflows_that_share_processes_continue_together_with_their_first_cores_as_ho
     let mut bench = Bench::giving_all_cores();
     bench.connect_gate();
     bench.connect_worker(WORKER);
-    bench.offer(&Plan { stated_policies: Some(policies), ..plan(workflows.into()) });
+    bench.offer(&Plan { policies, ..plan(workflows.into()) });
     bench.start();
     for (attempt, worker) in bench.open() {
         bench.accept(worker, attempt);

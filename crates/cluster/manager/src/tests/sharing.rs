@@ -1,7 +1,7 @@
 //! Jobs of several clients in one datacenter, and the health of its workers.
 
 use hyperscale_model::{ClientId, Role};
-use hyperscale_plan::{Capabilities, CoreSpread, Director, Distribution, Policies, Priority};
+use hyperscale_plan::{CoreSpread, Director, Distribution, Policies, Priority};
 use hyperscale_wire::{Orders, Tenant};
 
 use super::*;
@@ -360,8 +360,7 @@ fn an_overloaded_leader_keeps_no_record_of_the_offers_that_it_sheds() {
 #[test]
 fn an_optional_director_gets_cores_without_vus_only_on_request() {
     for (cores, expected) in [(None, 3), (Some(5), 5)] {
-        let capabilities = Capabilities::from_iter([Capabilities::DIRECTED]);
-        let mut bench = Bench { capabilities, ..Bench::new() };
+        let mut bench = Bench::new();
         bench.manager.config.sizing = crate::sizing::Sizing::All;
         bench.connect_gate();
         (0..4).for_each(|number| bench.connect_worker(NodeId(WORKER.0 + number)));
@@ -378,8 +377,7 @@ fn an_optional_director_gets_cores_without_vus_only_on_request() {
 #[test]
 fn the_first_vus_of_directed_workflows_run_on_different_workers() {
     for max_vus in [1, 60] {
-        let capabilities = Capabilities::from_iter([Capabilities::DIRECTED]);
-        let mut bench = Bench { capabilities, ..Bench::new() };
+        let mut bench = Bench::new();
         bench.connect_gate();
         (0..3).for_each(|number| bench.connect_worker(NodeId(WORKER.0 + number)));
         let load = Load::ExternallyControlled { vus: 0, max_vus, duration: 60 * SECOND };
@@ -387,7 +385,7 @@ fn the_first_vus_of_directed_workflows_run_on_different_workers() {
             .map(|name| Workflow { load: load.clone(), ..workflow(name, After::default()) });
         let policies =
             Policies { core_spread: CoreSpread::SameMixOnEachCore, ..Policies::default() };
-        let mut directed = Plan { stated_policies: Some(policies), ..plan(workflows.into()) };
+        let mut directed = Plan { policies, ..plan(workflows.into()) };
         directed.run.cores = Some(6);
         directed.set_director(Director::Required).unwrap();
 

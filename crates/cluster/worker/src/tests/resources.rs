@@ -166,16 +166,16 @@ fn a_worker_needs_a_restart_while_it_is_idle_and_a_core_is_not_back() {
 }
 
 #[test]
-fn a_plan_that_needs_an_unknown_capability_is_refused() {
+fn a_plan_is_refused_only_by_a_worker_that_lacks_its_capability() {
     let mut plan = plan();
-    plan.needs.insert("step.teleport");
+    plan.needs.insert("step.kafka");
     let mut capable = Bench::new();
     capable.input(Input::Capabilities(plan.needs.clone()));
 
     let refused = format!("{:?}", Bench::new().offer(1, 1, &plan));
     let accepted = format!("{:?}", capable.offer(1, 1, &plan));
 
-    assert!(refused.contains("`step.teleport`, which the worker does not support"), "{refused}");
+    assert!(refused.contains("lacks the feature `kafka`"), "{refused}");
     assert!(!refused.contains("Prepare"), "{refused}");
     assert!(accepted.contains("Prepare"), "{accepted}");
 }
@@ -201,7 +201,7 @@ fn directed_vus_that_would_fill_the_memory_never_reach_the_engine() {
 }
 
 #[test]
-fn a_worker_that_lacks_a_feature_names_it_instead_of_an_upgrade() {
+fn a_worker_that_lacks_a_feature_names_it() {
     for (capability, feature) in
         [("auth.ntlm", "ntlm"), ("tls.max=1.1", "openssl"), ("http.version=3", "http3")]
     {
@@ -212,6 +212,6 @@ fn a_worker_that_lacks_a_feature_names_it_instead_of_an_upgrade() {
 
         assert!(refused.contains(&format!("lacks the feature `{feature}`")), "{refused}");
         assert!(refused.contains("packaging/build linux"), "{refused}");
-        assert!(!refused.contains("upgrade") && !refused.contains("Prepare"), "{refused}");
+        assert!(!refused.contains("Prepare"), "{refused}");
     }
 }

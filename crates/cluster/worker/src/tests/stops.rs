@@ -192,7 +192,6 @@ fn end_after_stop(bench: &mut Bench, attempt: AttemptId) -> Option<AttemptEnd> {
 fn run_directed(bench: &mut Bench) -> AttemptId {
     let mut plan = plan();
     plan.set_director(Director::Required).unwrap();
-    bench.worker.config.capabilities = plan.needs.clone();
     bench.run_plan(&plan, 2)
 }
 

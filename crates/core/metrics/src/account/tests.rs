@@ -65,15 +65,6 @@ fn unreported_load_is_unexplained() {
 }
 
 #[test]
-fn what_a_gate_of_an_earlier_release_counted_is_done() {
-    let taken_over = attempt(50, 10, 10).with_finished(60);
-
-    let found = account(HUNDRED, &[(1, &taken_over)], &[], Cancelled);
-
-    assert_eq!((found.done, found.missing), (60, vec![(Cancelled, 40)]));
-}
-
-#[test]
 fn a_gap_explains_only_its_own_range() {
     // Two iterations were running when attempt 1 was lost; attempt 2 is five short.
     let attempts = [(1, &attempt(0, 20, 18)), (2, &attempt(50, 50, 45))];

@@ -59,7 +59,7 @@ impl Undelivered {
             *fraction /= times.len() as f64;
         }
 
-        // Workers of earlier releases record delivery times, but do not report which messages came.
+        // Without the arrival of each delivery, any message could be one that came.
         if times.len() > log.arrivals {
             return None;
         }

@@ -91,16 +91,6 @@ fn a_long_job_keeps_means_and_its_peak_also_in_a_checkpoint() {
 }
 
 #[test]
-fn a_checkpoint_without_servers_opens() {
-    let stored = r#"{"halvings":0,"series":{"a":[[4.0,2],[0.0,0]]},"problems":[]}"#;
-
-    let scraped: Scraped = serde_json::from_str(stored).unwrap();
-
-    assert_eq!(scraped.values().unwrap().series["a"], [Some(2.0), None]);
-    assert_eq!(serde_json::to_string(&scraped).unwrap(), stored);
-}
-
-#[test]
 fn a_threshold_must_pass_on_each_server_that_it_selects() {
     let mut scraped = Scraped::default();
     scrape(&mut scraped, "full", 20, |_| Some(900));

@@ -9,8 +9,8 @@ use super::rate::rounded;
 use super::{Order, Search, SearchState};
 use crate::vu_rows::{DataUse, is_drawn, owners};
 use crate::{
-    Aggregate, Capabilities, Comparison, DEADLINE_DEFAULT, Distribution, IterationEstimate, Load,
-    Pick, Plan, Split, ThinkTime, Threshold, Workflow,
+    Aggregate, Comparison, DEADLINE_DEFAULT, Distribution, IterationEstimate, Load, Pick, Plan,
+    Split, ThinkTime, Threshold, Workflow,
 };
 
 /// Maximum VUs of a workflow in a trial, unless the user or the test allows more.
@@ -21,8 +21,6 @@ const ITERATIONS_MIN: f64 = 400.0;
 const TAIL_MIN: f64 = 10.0;
 /// Characters kept of the test's name, so that the suffix fits into the limit for names.
 const NAME_CHARS_KEPT: usize = 180;
-/// Workers without [`Capabilities::LONG_GRACEFUL_STOP`] silently shorten a longer graceful stop.
-const SHORT_GRACEFUL_STOP_MAX: Duration = Duration::from_secs(30);
 /// The assumed seconds of a request, before any has been measured.
 const REQUEST_SECONDS: f64 = 0.1;
 /// Without a better guess, a search starts at its highest rate divided by this number.
@@ -211,7 +209,7 @@ impl TrialTemplate {
         let guess = if fraction > 1.0 { fraction.ceil() } else { rounded(fraction, 2) };
         let arrival_rate: f64 = self.loads().filter_map(|workflow| workflow.load.peak_rate()).sum();
 
-        let mut rate = if self.plan.policies().iterations_are_tasks {
+        let mut rate = if self.plan.policies.iterations_are_tasks {
             // Such a plan has only a placeholder load.
             guess
         } else if arrival_rate > 0.0 {
@@ -303,10 +301,6 @@ impl TrialTemplate {
             // The last iterations must finish: a recovery trial would otherwise miss their last
             // steps, and interrupted requests would count against the target.
             workflow.graceful_stop = workflow.graceful_stop.max(journey);
-        }
-
-        if journey > SHORT_GRACEFUL_STOP_MAX {
-            plan.needs.insert(Capabilities::LONG_GRACEFUL_STOP);
         }
 
         plan.run.warmup = Duration::from_secs_f64(order.warm_up_s);

@@ -140,7 +140,7 @@ fn measure_trial(result: &JobResult, order: &Order, measured: &PeriodStats<'_>) 
         settles_s: iteration_seconds(result, 90.0),
         // A trial starts single tasks, whose duration says nothing about the pace of a user.
         iteration_s: mean_iteration_seconds(result, &PeriodStats::of(&result.series))
-            .filter(|_| !result.plan.policies().iterations_are_tasks),
+            .filter(|_| !result.plan.policies.iterations_are_tasks),
         took_s: Duration::from_millis(summary.waited_ms + summary.run_ms()).as_secs_f64(),
         broke: Vec::new(),
         excess: None,

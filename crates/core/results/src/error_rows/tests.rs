@@ -50,7 +50,7 @@ fn statuses_that_a_check_may_have_allowed_are_not_blamed() {
 }
 
 #[test]
-fn failures_of_older_workers_join_the_rows_and_make_their_times_unknown() {
+fn failures_without_a_signature_join_the_rows_and_make_their_times_unknown() {
     let mut result = result_with(&[(502, 1), (503, 9)], 10);
 
     result.add_errors(&table_of([503, 502, 503]));

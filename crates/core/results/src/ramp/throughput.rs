@@ -121,7 +121,7 @@ pub(super) fn iteration_seconds(
 
 /// Iterations that consist of one request have no metric of their own.
 fn has_no_iteration_metric(plan: &Plan) -> bool {
-    plan.has_only_single_requests() && !plan.policies().records_own_metrics
+    plan.has_only_single_requests() && !plan.policies.records_own_metrics
 }
 
 fn iteration_statistic(

@@ -88,7 +88,7 @@ impl Clock {
             now: test.test_time(elapsed),
             warmup: plan.warmup(|index| workflows.get(index)?.map(|workflow| workflow.start)),
             window: series.window(),
-            time_base: plan.policies().time_base,
+            time_base: plan.policies.time_base,
             has_begun: workflows.iter().any(Option::is_some) || !series.newest().is_zero(),
             has_load_ended: loads.all(|(times, _)| times.ended.is_some()),
             lifecycle: Lifecycle::of(facts),

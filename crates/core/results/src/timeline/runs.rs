@@ -141,7 +141,7 @@ impl<'a> Runs<'a> {
     /// that way. Rates of a locustfile then exclude the time that its stop listeners take. The end
     /// of the last VU is unknown if the last metrics of an attempt are lost.
     pub(super) fn drop_stop_listeners(&mut self, facts: &Facts<'_>) {
-        if facts.plan.policies().time_base != TimeBase::UntilLastVu
+        if facts.plan.policies.time_base != TimeBase::UntilLastVu
             || facts.measured.unfinished().next().is_some()
         {
             return;

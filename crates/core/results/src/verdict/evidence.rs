@@ -228,7 +228,7 @@ impl Evaluation<'_> {
 
     /// A warning about a problem that the plan's policies ignore, because k6 does.
     fn compatibility_warning(&self, samples: &MetricSamples<'_>) -> Option<String> {
-        let policies = self.job.plan.policies();
+        let policies = self.job.plan.policies;
         if policies.passes_without_data && !samples.has_data() && self.threshold.unit == Unit::SHARE
         {
             Some("it has no data, and passes as in k6".to_owned())
@@ -243,7 +243,7 @@ impl Evaluation<'_> {
     /// A doubt if the generator could not send too many of the covered requests.
     #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
     fn unsent_requests(&self, steps: &[&StepStats<SparseHistogram>]) -> Option<Doubt> {
-        if self.job.plan.policies().excuses_generator_limits {
+        if self.job.plan.policies.excuses_generator_limits {
             return None;
         }
 
@@ -260,7 +260,7 @@ impl Evaluation<'_> {
         result: ThresholdResult,
     ) -> Option<Doubt> {
         // The implicit threshold is about the test's own rules, which no unanswered request breaks.
-        if self.job.plan.policies().ignores_unanswered || is_implicit_threshold(self.threshold) {
+        if self.job.plan.policies.ignores_unanswered || is_implicit_threshold(self.threshold) {
             return None;
         }
 
@@ -300,7 +300,7 @@ impl Evaluation<'_> {
             profiles.iter().flatten().map(|profile| profile.unreported(range, &counts)).sum();
         let lost = LostRequests { unreported, reported: self.reported_requests() };
 
-        let unanswered = if self.job.plan.policies().ignores_unanswered {
+        let unanswered = if self.job.plan.policies.ignores_unanswered {
             Unanswered::Ignored
         } else {
             Unanswered::Counted

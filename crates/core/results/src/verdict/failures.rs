@@ -35,7 +35,7 @@ impl UnjudgedFailures {
         // A k6 script records its own metrics, and has `http_req_failed` in place of `failed`. The
         // tags of its requests are not known here, so a threshold on a submetric, such as
         // `http_req_failed{name:pay}`, counts as covering all requests.
-        if plan.policies().records_own_metrics && is_script_failure_rate(&threshold.metric) {
+        if plan.policies.records_own_metrics && is_script_failure_rate(&threshold.metric) {
             self.0.clear();
         }
         if threshold.metric != BuiltIn::Failed.definition().name {

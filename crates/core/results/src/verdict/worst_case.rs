@@ -95,7 +95,7 @@ pub(super) fn covered_steps<'f>(
             Some(Source::Load) => false,
             // `None` is a metric that is not built in. A k6 script records its own metrics, whose
             // series do not name steps of the plan.
-            None if tagged_steps.is_empty() || plan.policies().records_own_metrics => {
+            None if tagged_steps.is_empty() || plan.policies.records_own_metrics => {
                 covers_workflow(usize::from(step.workflow.0))
             }
             None => tagged_steps.contains(&step.name.as_str()),
@@ -122,7 +122,7 @@ impl<'a> MetricSamples<'a> {
         let is_request_metric =
             BuiltIn::named(metric).is_some() || is_script_request_metric(metric);
         let is_of_protocol =
-            !plan.policies().records_own_metrics && is_recorded_by_steps(threshold, scopes);
+            !plan.policies.records_own_metrics && is_recorded_by_steps(threshold, scopes);
         // A consumer that waits in vain says nothing about delivery times, unless a message is due.
         let is_protocol_time =
             is_of_protocol && threshold.unit == Unit::SECONDS && unknown.undelivered != Some(0);
@@ -272,7 +272,7 @@ impl UnknownSamples {
         // A locustfile can send external requests with a custom client. Calls that hang there have
         // no step and no age.
         let stuck =
-            if plan.policies().has_external_requests { stuck_calls(filter, scopes) } else { 0 };
+            if plan.policies.has_external_requests { stuck_calls(filter, scopes) } else { 0 };
         let unanswered = stuck + steps.iter().map(|step| step.unanswered()).sum::<u64>();
 
         let Some(built_in) = BuiltIn::named(metric) else {
@@ -292,7 +292,7 @@ impl UnknownSamples {
             BuiltIn::Requests if !filter.status.is_empty() => unanswered,
             // A k6 script leaves out the checks of unanswered requests. In a test file, they
             // already count as failed.
-            BuiltIn::Checks if plan.policies().ignores_unanswered => unanswered,
+            BuiltIn::Checks if plan.policies.ignores_unanswered => unanswered,
             _ => 0,
         };
         Self { overdue, absent, undelivered: None }

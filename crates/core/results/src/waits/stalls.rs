@@ -52,7 +52,7 @@ impl WaitEvidence<'_> {
             // Arrivals go on during a stall, so it shows as latency, unanswered requests, or dropped
             // iterations. Only what those leave out has to be counted here.
             LoadKind::Arrivals => {
-                if self.plan.policies().excuses_generator_limits {
+                if self.plan.policies.excuses_generator_limits {
                     blame_stalls_for_drops(&stalls, sent);
                 }
                 self.add_hanging_arrivals(run, sent);
@@ -66,7 +66,7 @@ impl WaitEvidence<'_> {
         let longest_response_ms = run.longest_overdue_response_ms();
         let hanging = run.curve(|kind, usual| {
             let is_blocked = kind.source == WaitSource::default();
-            let is_ignored = self.plan.policies().ignores_unanswered
+            let is_ignored = self.plan.policies.ignores_unanswered
                 && is_stalling(kind, usual)
                 && kind.at_least_ms > longest_response_ms;
             kind.end == WaitEnd::Interrupted && (is_blocked || is_ignored)

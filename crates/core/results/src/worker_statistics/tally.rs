@@ -1,8 +1,6 @@
 //! The totals of one worker, in bounded memory.
 
-use hyperscale_metrics::{
-    Batch, BoundedHistogram, Histogram, RequestCounts, RequestTally, StepStats, combined_times,
-};
+use hyperscale_metrics::{Batch, Histogram, RequestTally, StepStats, combined_times};
 use serde::{Deserialize, Serialize};
 
 use crate::totals::Latency;
@@ -10,29 +8,11 @@ use crate::workers::WorkerSummary;
 
 /// The requests and the CPU utilization of a worker, over all its workflows and steps.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(from = "StoredTally")]
+#[serde(default)]
 pub(super) struct Tally {
     pub(super) ended: RequestTally,
     meter: CpuMeter,
     cpu: CpuUsage,
-}
-
-/// Releases up to 0.3.0 stored the fields of `ended` beside the others.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct StoredTally {
-    ended: Option<RequestTally>,
-    counts: RequestCounts,
-    responses: BoundedHistogram,
-    writes: BoundedHistogram,
-    meter: CpuMeter,
-    cpu: CpuUsage,
-}
-
-impl From<StoredTally> for Tally {
-    fn from(StoredTally { ended, counts, responses, writes, meter, cpu }: StoredTally) -> Self {
-        Self { ended: ended.unwrap_or(RequestTally { counts, responses, writes }), meter, cpu }
-    }
 }
 
 impl Tally {

@@ -71,8 +71,12 @@ impl TestJob {
     }
 
     fn add(&mut self, delta: &Delta) {
-        self.statistics.add(&delta.into());
-        self.totals.merge(&delta.stats.stats);
+        self.add_batch(&delta.into());
+    }
+
+    fn add_batch(&mut self, batch: &Batch) {
+        self.statistics.add(batch);
+        self.totals.merge(&batch.stats);
     }
 
     fn run(&mut self, worker: u64, windows: Range<u64>, behavior: Behavior) {
@@ -207,15 +211,14 @@ fn rows_include_what_nodes_of_earlier_releases_have_handled() {
 #[test]
 fn a_request_that_was_due_in_the_warmup_belongs_to_it() {
     let mut job = TestJob::default();
-    let mut first = delta(0, 0, BUSY);
+    let first = delta(0, 0, BUSY);
     let mut second = delta(0, 1, HEALTHY);
     let late = delta(0, 0, Behavior { requests: 3, ..SLOW }).stats.stats;
     second.stats.stats.merge(&late);
     second.stats.due_elsewhere.push((0, late));
 
-    for delta in [&mut first, &mut second] {
-        delta.stats.warmup_windows = 1;
-        job.add(delta);
+    for delta in [&first, &second] {
+        job.add_batch(&Batch { warmup_windows: 1, ..Batch::from(delta) });
     }
 
     let findings = job.findings();

@@ -2,7 +2,7 @@
 
 use hyperscale_net::tls_files::{self, TlsFile};
 use hyperscale_net::{HAS_OPENSSL, TlsConfigError, check_client_certificate};
-use hyperscale_plan::{Capabilities, HostCertificate, Plan, Secrets, Tls, TlsVersion};
+use hyperscale_plan::{HostCertificate, Plan, Secrets, Tls, TlsVersion};
 use serde_json::Value;
 
 use crate::error::OptionsError;
@@ -28,9 +28,8 @@ pub(super) fn apply_options(
     }
 
     let ciphers = &mut plan.net.tls.ciphers;
-    if ciphers.iter().any(|name| HAS_OPENSSL || is_in_every_build(name)) {
-        plan.needs.insert(Capabilities::CIPHER_SUITES);
-    } else if !ciphers.is_empty() {
+    let has_usable_suite = ciphers.iter().any(|name| HAS_OPENSSL || is_in_every_build(name));
+    if !ciphers.is_empty() && !has_usable_suite {
         // With nothing left to offer, every handshake with TLS 1.2 would fail.
         ciphers.clear();
         warnings.push(
@@ -109,7 +108,6 @@ pub(super) fn set_client_certificates(
                 tls.certs.push(certificate.clone());
             }
             tls.certs.push(HostCertificate { hosts: Vec::new(), ..certificate });
-            plan.needs.insert(Capabilities::CLIENT_CERTIFICATES);
         }
     }
     Ok(())
@@ -185,7 +183,6 @@ mod tests {
             assert_eq!(settings.cert, Some(file(expected)), "{host}");
             assert_eq!(settings.certs.len(), 2, "{host}");
         }
-        assert!(plan.needs.contains(Capabilities::CLIENT_CERTIFICATES));
     }
 
     #[test]
@@ -222,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn cipher_suites_and_old_versions_need_workers_that_know_them() {
+    fn cipher_suites_get_their_full_names_and_old_versions_need_openssl() {
         let mut plan = plan_with(&[]).unwrap();
         let options = json!({
             "tlsCipherSuites": ["TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305"],
@@ -233,7 +230,6 @@ mod tests {
         apply_options(&mut plan, options.as_object().unwrap(), &mut warnings).unwrap();
 
         assert_eq!(plan.net.tls.ciphers, ["TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256"]);
-        assert!(plan.needs.contains(Capabilities::CIPHER_SUITES));
         assert_eq!(plan.needs.contains("tls.min=1.1"), HAS_OPENSSL);
         assert_eq!(warnings.is_empty(), HAS_OPENSSL);
     }

@@ -13,7 +13,6 @@ use super::environments::ChosenEnvironment;
 use super::fields::{Fields, first_byte};
 use super::lifecycle::LifecycleEntries;
 use super::locals::collect_runtime_names;
-use crate::capabilities::add_functions;
 use crate::consts::{Consts, expected};
 use crate::keys::TEST;
 use crate::validation::Validator;
@@ -62,7 +61,7 @@ impl<'n> Compiler<'n> {
         plan.workflows = self.workflows(file, lifecycle);
         // With a `setup` or a `teardown`, the policies make the test fail if all other requests
         // fail.
-        plan.stated_policies = Some(lifecycle.policies());
+        plan.policies = lifecycle.policies();
         plan.net.credential_origins = self.credential_origins(file);
         plan.net.replaced = self.finish_replaced_targets(file);
         self.refuse_unused_defaults(file);
@@ -71,7 +70,6 @@ impl<'n> Compiler<'n> {
         self.read_outputs(file);
         // `needs` lists the features that a worker must support, including functions in
         // expressions.
-        add_functions(&mut self.needs, &plan.workflows);
         self.move_tables_into(&mut plan);
 
         // The remaining sections depend on the compiled loads and steps.
@@ -192,7 +190,7 @@ fn empty_plan() -> Plan {
         scripts: Vec::new(),
         thresholds: Vec::new(),
         run: RunSettings::default(),
-        stated_policies: Some(Policies::default()),
+        policies: Policies::default(),
         needs: Capabilities::default(),
         source: None,
         invocation: None,

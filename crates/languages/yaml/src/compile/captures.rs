@@ -8,7 +8,6 @@ use hyperscale_protocol_http::is_header_name;
 use super::Compiler;
 use super::fields::Fields;
 use super::locals::ValueOrigin;
-use crate::capabilities::HEADER_REGEX;
 use crate::consts::Consts;
 use crate::diagnostics::{Draft, Span};
 use crate::keys::CAPTURE;
@@ -171,7 +170,6 @@ impl<'n> Compiler<'n> {
 
         let pattern = self.consts.text(regex).map_err(|draft| draft.link("values"))?;
         let pattern = self.valid_pattern(PatternKind::Regex, pattern, regex)?;
-        self.needs.insert(HEADER_REGEX);
         Ok(CaptureFrom::HeaderRegex(name, pattern))
     }
 

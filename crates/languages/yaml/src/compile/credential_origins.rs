@@ -15,7 +15,6 @@ use url::Url;
 use super::Compiler;
 use super::fields::{Fields, items_or_one, literal_text};
 use super::headers::{Headers, header_node};
-use crate::capabilities::BOUND_ORIGINS;
 use crate::consts::{Consts, expected};
 use crate::diagnostics::{Draft, Span};
 use crate::yaml::Node;
@@ -87,7 +86,6 @@ impl<'n> Compiler<'n> {
         let InheritingSteps { first, origins: of_steps } =
             std::mem::take(&mut self.inheriting_steps);
         let Some(first_step) = first else { return Vec::new() };
-        self.needs.insert(BOUND_ORIGINS);
 
         origins.extend(self.target.as_deref().and_then(origin_of_text));
         if !origins.is_empty() {

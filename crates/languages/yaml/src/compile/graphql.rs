@@ -38,13 +38,7 @@ impl Compiler<'_> {
             return None;
         }
 
-        let no_errors = if step.has("events") {
-            "graphql_error() == null"
-        } else {
-            // For a single result this is the same condition, in a form that earlier releases know.
-            "json(\"$.data\") != null && json(\"$.errors\").size() == 0"
-        };
-        let condition = compile_condition(no_errors, &self.names_with_response());
+        let condition = compile_condition("graphql_error() == null", &self.names_with_response());
         let condition = self.ok_or_report(condition.map_err(|error| expr_error(key, error)))?;
 
         let check = self.register_check(index, "no GraphQL errors".to_owned(), key.span)?;

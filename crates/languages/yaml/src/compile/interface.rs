@@ -45,9 +45,7 @@ pub struct ScriptCode {
     pub bundle: Vec<u8>,
     /// Files that it opens.
     pub files: Vec<Vec<u8>>,
-    /// As in [`hyperscale_plan::Script`].
-    pub has_additions: bool,
-    /// The modules and protocols that it imports.
+    /// The optional protocols that it imports.
     pub needs: Capabilities,
     /// Names of the functions that it exports.
     pub functions: Vec<String>,

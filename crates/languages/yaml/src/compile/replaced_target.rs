@@ -16,7 +16,6 @@ use super::include::Includes;
 use super::interface::CompileOptions;
 use super::merge::merge;
 use super::secrets::MissingSecret;
-use crate::capabilities::BOUND_ORIGINS;
 use crate::consts::Consts;
 use crate::diagnostics::{Collector, Draft, Span};
 use crate::yaml::{Kind, Node};
@@ -162,11 +161,7 @@ impl<'n> Compiler<'n> {
             self.collector.push(draft.link("the-file"));
         }
 
-        let origins = self.replaced_origins();
-        if !origins.is_empty() {
-            self.needs.insert(BOUND_ORIGINS);
-        }
-        origins
+        self.replaced_origins()
     }
 }
 

@@ -156,7 +156,6 @@ workflows:
         assert_eq!(steps[1], steps[2]);
         assert_eq!(steps[1], steps[3]);
         assert_eq!(plan.saved_files()[0].columns, ["id", "iteration"]);
-        assert!(plan.needs.contains("step.save"));
     }
 
     #[test]

@@ -95,7 +95,7 @@ impl<'n> Compiler<'n> {
             code.files.into_iter().map(|bytes| self.store_blob(node.span, bytes)).collect();
         let bundle = self.store_blob(node.span, code.bundle);
         let index = ScriptIndex(u16::try_from(self.scripts.len()).unwrap_or(u16::MAX));
-        self.scripts.push(Script { bundle, files, has_additions: code.has_additions });
+        self.scripts.push(Script { bundle, files });
         self.needs.merge(&code.needs);
 
         let known = KnownScript { index, functions: code.functions };

@@ -9,8 +9,8 @@ use super::{Compiler, TEST_FILE_SOURCE};
 use crate::diagnostics::{Draft, Span};
 use crate::yaml::Node;
 
-/// Largest plan that carries its source text. Earlier releases accept no larger one.
-const WITH_SOURCE_BYTES_MAX: usize = 1 << 20;
+/// Room for what is added to a plan after it is compiled, such as the record of its command.
+const LATER_ADDITIONS_BYTES: usize = 1 << 20;
 /// The longest JSON escape of one byte, such as `\u0000`.
 const ESCAPED_BYTES_MAX: usize = 6;
 /// Room for the name of the source's field and its punctuation.
@@ -31,7 +31,7 @@ impl Compiler<'_> {
 
         plan.source = self.masked_source(plan, text).filter(|source| {
             let source_bytes_max = ESCAPED_BYTES_MAX * source.len() + SOURCE_FIELD_BYTES;
-            counter.bytes + source_bytes_max <= WITH_SOURCE_BYTES_MAX
+            counter.bytes + source_bytes_max + LATER_ADDITIONS_BYTES <= PLAN_BYTES_MAX
         });
 
         self.check_round_trip(plan);

@@ -221,7 +221,7 @@ fn a_rate_gets_enough_vus_for_its_timeout() {
 }
 
 #[test]
-fn a_graceful_stop_beyond_the_limit_of_a_stop_needs_a_capability() {
+fn a_graceful_stop_can_exceed_the_limit_of_a_stop() {
     let text = |stop: &str| {
         format!(
             "workflows:\n  a:\n    load: {{ vus: 1, duration: 1s }}\n    graceful_stop: {stop}\n    \
@@ -229,16 +229,10 @@ fn a_graceful_stop_beyond_the_limit_of_a_stop_needs_a_capability() {
         )
     };
 
-    let (long, usual) = (good(&text("2m")), good(&text("30s")));
+    let long = good(&text("2m"));
 
     assert_eq!(long.plan.workflows[0].graceful_stop, Duration::from_secs(120));
     assert!(long.warnings.is_empty(), "{:?}", long.warnings);
-    assert!(!long.plan.needs.is_empty());
-    assert!(
-        crate::capabilities::supported_capabilities(hyperscale_protocols::ALL)
-            .covers(&long.plan.needs)
-    );
-    assert!(usual.plan.needs.is_empty());
 }
 
 #[test]

@@ -10,7 +10,6 @@ use hyperscale_protocol_http::{FromPage, HttpCall, RequestOptions, Submit};
 use super::Compiler;
 use super::fields::{Fields, items_or_one};
 use super::step_context::StepContext;
-use crate::capabilities::EXCLUDED_RESOURCES;
 use crate::consts::Consts;
 use crate::diagnostics::Draft;
 use crate::keys::BODIES;
@@ -139,8 +138,6 @@ impl<'n> Compiler<'n> {
 
     /// Refuses a pattern that would silently exclude nothing.
     fn resource_exclusion(&mut self, pattern: &str, node: &Node) {
-        self.needs.insert(EXCLUDED_RESOURCES);
-
         let starts = ["*", "/", "http://", "https://"];
         let can_match = starts.iter().any(|start| pattern.starts_with(*start));
         let is_regex =

@@ -10,7 +10,7 @@ use hyperscale_expr::WorkflowNames;
 use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::limits::WORKFLOWS_MAX;
 use hyperscale_plan::units::shorten;
-use hyperscale_plan::{After, Capabilities, Load, OnError, Plan, Publish, Workflow};
+use hyperscale_plan::{After, Load, OnError, Plan, Publish, Workflow};
 
 use super::Compiler;
 use super::fields::Fields;
@@ -21,7 +21,6 @@ use crate::consts::Consts;
 use crate::diagnostics::{Draft, Span};
 use crate::yaml::{Kind, Node};
 
-/// This is also the most that workers without [`Capabilities::LONG_GRACEFUL_STOP`] allow.
 const GRACEFUL_STOP_DEFAULT: Duration = Duration::from_secs(30);
 const CORES_MAX: u32 = 1_000_000;
 
@@ -297,11 +296,7 @@ impl<'n> Compiler<'n> {
 
     fn graceful_stop(&mut self, fields: Fields<'n>) -> Duration {
         let written = self.read(fields.get("graceful_stop"), Consts::duration);
-        let time = written.unwrap_or(GRACEFUL_STOP_DEFAULT);
-        if time > GRACEFUL_STOP_DEFAULT {
-            self.needs.insert(Capabilities::LONG_GRACEFUL_STOP);
-        }
-        time
+        written.unwrap_or(GRACEFUL_STOP_DEFAULT)
     }
 
     /// Returns `None` for `cores: auto`, which is the default.

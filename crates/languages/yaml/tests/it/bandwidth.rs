@@ -40,7 +40,6 @@ fn a_workflow_overrides_the_bandwidth_of_the_test() {
     assert_eq!(limits.of_workflow("home"), Some(Bandwidth { download, upload: download }));
     assert_eq!(limits.of_workflow("mobile"), Some(Bandwidth { download, upload }));
     assert_eq!(limits.of_workflow("office"), None);
-    assert!(plan.needs.contains("net.bandwidth") && plan.needs.contains("workflow.bandwidth"));
 }
 
 #[test]

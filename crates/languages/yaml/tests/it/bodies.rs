@@ -30,19 +30,18 @@ fn messages(steps: &str, body: &str) -> String {
 }
 
 #[test]
-fn a_template_can_use_included_names_and_needs_a_capability() {
+fn a_template_can_use_included_names() {
     let cases = [
-        ("{ post: /, template: order.json }", "step.template"),
-        ("{ post: /, multipart: { order: { template: order.json } } }", "part.template"),
-        ("{ tcp: { to: '127.0.0.1:9' }, template: order.json }", "step.template"),
+        "{ post: /, template: order.json }",
+        "{ post: /, multipart: { order: { template: order.json } } }",
+        "{ tcp: { to: '127.0.0.1:9' }, template: order.json }",
     ];
 
-    for (step, capability) in cases {
+    for step in cases {
         let test = test_with(step, "\u{feff}[\"${vars.shop} shop\", ${doc}]\r\n").unwrap();
 
         let plan = String::from_utf8_lossy(&test.plan.to_bytes()).into_owned();
         assert!(plan.contains("northern shop") && !plan.contains('\u{feff}'), "{plan}");
-        assert!(test.plan.needs.contains(capability), "{step}");
         assert_eq!(test.warnings, []);
     }
 }

@@ -59,7 +59,6 @@ fn der_files_give_a_plan_that_every_worker_can_run() {
     assert_eq!(test.plan.net.tls.ca, Some(text("ca.pem+client.pem")));
     assert_eq!(test.plan.net.tls.cert, Some(text("client.pem")));
     assert_eq!(client_key(&test), text("client.key"));
-    assert!(test.plan.needs.is_empty());
 }
 
 #[test]
@@ -142,5 +141,4 @@ fn a_host_gets_the_first_certificate_that_names_it() {
     assert_eq!(key_for("www.shop.test"), Some(text("client.key")));
     assert_eq!(key_for("workshop.test"), None);
     assert_eq!(plan.net.secrets().filter(|name| plan.secrets.contains(name)).count(), 2);
-    assert!(plan.needs.contains("tls.certs"));
 }

@@ -56,20 +56,6 @@ fn shuffled_rows_that_stop_are_unique_rows_in_another_order() {
 }
 
 #[test]
-fn new_forms_of_older_keys_need_a_capability() {
-    let cases = [
-        ("resources: ['!*/ads/*']", "step.resources=exclude"),
-        ("capture: { code: { header: location, regex: 'code=(.+)' } }", "capture.header=regex"),
-        (r#"text: '${random_string(3, "AB")}'"#, "function.random_string=alphabet"),
-    ];
-
-    for (keys, capability) in cases {
-        let test = test_with("", &format!("{{ post: /, {keys} }}")).unwrap();
-        assert_eq!(Vec::from_iter(test.plan.needs.names()), [capability]);
-    }
-}
-
-#[test]
 fn misplaced_regular_expressions_are_refused_with_advice() {
     let cases = [
         ("resources: ['!.*ads.*']", "use `*` for any text"),

@@ -42,7 +42,6 @@ fn setup_and_teardown_surround_the_workflows() {
     assert_eq!(main.after, After { workflows: vec![WorkflowIndex(0)], any_end: false });
     assert_eq!(teardown.after.workflows, [WorkflowIndex(0), WorkflowIndex(1)]);
     assert_eq!(Vec::from_iter(setup.publish.iter().map(|value| value.name.as_str())), ["tenant"]);
-    assert!(plan.needs.contains("test.setup"));
 }
 
 #[test]

@@ -15,13 +15,6 @@ workflows:
 ";
 
 #[test]
-fn an_automatic_referer_needs_a_capability() {
-    let plan = compiled(&[("t.yaml", TEST)], &[]).unwrap().plan;
-
-    assert_eq!(Vec::from_iter(plan.needs.names()), ["http.referer"]);
-}
-
-#[test]
 fn resources_are_refused_for_a_response_that_is_not_a_page() {
     let text = format!("{TEST}        page: false");
 

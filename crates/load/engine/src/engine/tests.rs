@@ -117,7 +117,7 @@ impl Case {
         Work {
             attempt: AttemptId { shard, number: AttemptNumber(1) },
             plan: Arc::new(Plan {
-                stated_policies: Some(self.policies),
+                policies: self.policies,
                 ..hyperscale_testkit::plan(vec![self.workflow.clone()])
             }),
             blobs: BTreeMap::new(),

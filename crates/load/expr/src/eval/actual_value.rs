@@ -3,7 +3,7 @@
 use hyperscale_plan::expr::{BinaryOp, Expr, Function, Value, Var};
 use hyperscale_plan::units::shorten;
 
-use crate::{Evaluate as _, Scope, graphql, mixed};
+use crate::{Evaluate as _, Scope, mixed};
 
 /// The longest error message from a server that a failed check shows.
 const MESSAGE_BYTES_MAX: usize = 300;
@@ -11,12 +11,7 @@ const MESSAGE_BYTES_MAX: usize = 300;
 /// Evaluates the tested side of a condition that was false, and returns it in backticks. Returns
 /// `None` if the condition is not a comparison, or the evaluation fails.
 pub(super) fn describe(condition: &Expr, scope: &mut dyn Scope) -> Option<String> {
-    let first_graphql_error = Expr::Call(Function::GraphqlError, Vec::new());
     let tested: &Expr = match condition {
-        // The first error of a GraphQL result says more than the number of errors.
-        Expr::Binary(BinaryOp::And, _, right) if graphql::counts_errors(right) => {
-            &first_graphql_error
-        }
         Expr::Binary(BinaryOp::And, left, right) => {
             let failed_side = if left.is_true(scope) == Ok(true) { right } else { left };
             return describe(failed_side, scope);

@@ -21,8 +21,6 @@ pub struct RequestOptions {
     pub ignores_cookies: bool,
     /// Set if a GET request uses the VU's cache.
     pub cache: Option<Caching>,
-
-    // Earlier releases reject the following fields, so they are written only if they are set.
     /// Whether the request names the VU's current page in `referer`, unless it has that header.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub sends_referer: bool,
@@ -130,22 +128,5 @@ impl Scope for JavaScriptScope<'_> {
 
     fn random(&mut self) -> &mut SplitMix {
         self.0.random()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unused_page_options_are_left_out_for_earlier_releases() {
-        let options = RequestOptions { ignores_cookies: true, ..RequestOptions::default() };
-
-        let json = serde_json::to_string(&options).unwrap();
-
-        assert_eq!(
-            json,
-            r#"{"like":"browser","charset":null,"ignores_cookies":true,"cache":null}"#
-        );
     }
 }

@@ -1,9 +1,11 @@
 //! Resolves a rendered URL that turns out to be relative, against the test's target.
 
+use serde::{Deserialize, Serialize};
 use url::Url;
 
 /// The base URL for a URL that begins with a placeholder.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum BaseUrl {
     /// The value is a link of a response: `/` is the root of this URL's server.
     Link(String),
@@ -12,18 +14,6 @@ pub enum BaseUrl {
 }
 
 impl BaseUrl {
-    /// The form in a plan. A trailing `/` marks a target, because earlier releases know only links.
-    pub(crate) fn to_text(&self) -> String {
-        match self {
-            Self::Link(url) => url.clone(),
-            Self::Target(url) => format!("{url}/"),
-        }
-    }
-
-    pub(crate) fn from_text(text: String) -> Self {
-        text.strip_suffix('/').map(str::to_owned).map_or(Self::Link(text), Self::Target)
-    }
-
     /// Resolves a relative URL. With the base `http://host/api`, `/items` becomes `/api/items` for
     /// a target, and stays `/items` for a link. `/api/items` stays the same for both.
     pub(super) fn join(&self, relative: &str) -> Result<Url, ResolveError> {

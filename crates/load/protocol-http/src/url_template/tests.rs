@@ -28,7 +28,6 @@ fn rendered(url: &str, value: &str) -> Result<String, String> {
     let placeholder = vec![Piece::Placeholder(Expr::Var(var))];
     let template =
         Template([Template::literal(before).0, placeholder, Template::literal(after).0].concat());
-    let base = BaseUrl::from_text(base.to_text());
     let url = render(&template, Some(&base), &mut One(value, SplitMix::new(0)));
     url.map(String::from).map_err(|error| error.0)
 }

@@ -20,7 +20,7 @@ fn passed() -> JobResult {
 /// Like [`passed`], but of 1,000 planned iterations, these are missing.
 fn with_missing(policies: Policies, missing: &[(LoadCause, u64)]) -> JobResult {
     let mut result = passed();
-    result.plan.stated_policies = Some(policies);
+    result.plan.policies = policies;
     let done = 1_000 - missing.iter().map(|(_, amount)| amount).sum::<u64>();
     let account = Account { planned: 1_000, done, missing: missing.to_vec(), ..Account::default() };
 

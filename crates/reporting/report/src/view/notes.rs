@@ -83,7 +83,7 @@ fn time_texts(result: &JobResult) -> Vec<String> {
     }
 
     // This is set for a locustfile without a planned end. Locust calls its VUs "users".
-    if result.plan.policies().runs_until_stopped {
+    if result.plan.policies.runs_until_stopped {
         // This is the highest number of active VUs from job time 0 on, so in the whole run.
         let users = pluralize(peak_vus(result, 0).into(), "user");
         let time = length(summary.duration_ms);

@@ -122,7 +122,7 @@ fn iteration_text(result: &JobResult, measured: &Measured<'_>) -> String {
 
 /// The measured calls of a script's `setup()` and `teardown()`, which are not iterations in k6.
 fn lifecycle_iterations(JobResult { plan, summary, .. }: &JobResult) -> u64 {
-    if !plan.policies().once_is_lifecycle {
+    if !plan.policies.once_is_lifecycle {
         return 0;
     }
 
@@ -175,7 +175,7 @@ const TOTALS_OF_K6: [&str; 8] = [
 /// them.
 pub(super) fn metric_lines(plan: &Plan, metrics: &[MetricSummary]) -> Vec<String> {
     let mut listed: Vec<_> = metrics.iter().filter(|metric| metric.is_listed(plan)).collect();
-    if plan.policies().records_own_metrics {
+    if plan.policies.records_own_metrics {
         listed.retain(|metric| !TOTALS_OF_K6.contains(&metric.name.trim_end_matches("{}")));
         listed.sort_by_key(|metric| metric.name.starts_with("http_req_"));
     }

@@ -198,7 +198,7 @@ fn unfinished_texts(JobResult { plan, summary, .. }: &JobResult) -> Vec<String> 
     }
 
     texts.extend(limited(summary.steps.iter().filter_map(unanswered_text)));
-    if plan.policies().ignores_unanswered && totals.unanswered > 0 {
+    if plan.policies.ignores_unanswered && totals.unanswered > 0 {
         texts.push("as in k6, the script's metrics leave out unanswered requests".to_owned());
     }
 

@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 
+use hyperscale_plan::PLAN_FORMAT;
 use hyperscale_testkit::{
     Control, Process, Receiver, WITHIN, World, assert_kept, get_json, http, now, read_json, until,
 };
@@ -13,8 +14,7 @@ use crate::releases::golden::{
     FIRST, RELEASES, SECOND, SIXTH, THIRD, assert_summary_kept, file, unpack,
 };
 
-/// A node with the release's configuration, certificates, and data. It has no worker, so a job that
-/// was running sends nothing to the port that its target had.
+/// A node with the release's configuration, certificates, and data, and without a worker.
 fn serve(world: &World) -> Process {
     let words = "serve --config hyperscale.toml --roles gate,manager --api 127.0.0.1:0 \
                  --listen 127.0.0.1:0 --retention forever --history forever";
@@ -42,6 +42,11 @@ fn assert_result_kept(release: &str, old: &Value, new: &Value) {
                 for name in ["name", "steps", "run", "source"] {
                     assert_kept(&value[name], &new["plan"][name], name);
                 }
+            }
+            "plan" => {
+                let mut plan = value.clone();
+                plan["format"] = PLAN_FORMAT.into();
+                assert_kept(&plan, &new["plan"], name);
             }
             _ => assert_kept(value, &new[name], name),
         }
@@ -144,16 +149,11 @@ fn the_data_directory_of_each_release_opens_whole_and_takes_new_jobs() {
         assert_eq!(migrated.get("home"), None, "earlier releases would start, and change files");
         assert_eq!([format_of(&world, "gate"), format_of(&world, "manager")], [3, 3]);
         let running = answers["running"].as_str().unwrap();
-        if release != FIRST {
-            // Its load is not wanted: its target is gone. Its deadline may have stopped it already.
-            world.run(["cancel", running, "--gate", &gate.api]).expect_no_panic();
-        }
         let summary = world.summary(&gate, running);
-        if release == FIRST {
-            assert_eq!((&summary["status"], &summary["partial"]), (&json!("failed"), &json!(true)));
-            let cause = summary["cause"].as_str().unwrap();
-            assert!(cause.contains("still running when the gate was upgraded"), "{cause}");
-        } else {
+        assert_eq!((&summary["status"], &summary["partial"]), (&json!("failed"), &json!(true)));
+        let cause = summary["cause"].as_str().unwrap();
+        assert!(cause.contains("still running when the gate was upgraded"), "{release}: {cause}");
+        if release != FIRST {
             let requests = summary["totals"]["requests"].as_u64().unwrap();
             assert!((10..=60).contains(&requests), "its checkpoint had {requests} of 50 requests");
         }
@@ -268,15 +268,19 @@ fn the_configuration_of_each_release_gives_the_same_settings() {
 }
 
 #[test]
-fn the_plan_of_each_release_sends_what_that_release_sent() {
+fn the_converted_plan_of_each_release_describes_what_that_release_sent() {
     let world = World::new();
     let (gate, _workers) = world.system(1);
     for release in RELEASES {
         let target = Receiver::start();
         let submission = fs::read_to_string(file(release, "submission.json")).unwrap();
         let submission = submission.replace("127.0.0.1:18080", &target.address);
+        let mut submission: Value = serde_json::from_str(&submission).unwrap();
 
-        let (status, accepted) = http(&gate.api, "POST", "/api/v1/jobs", &[], &submission);
+        let plan = hyperscale_migrate::plan(submission["plan"].to_string().as_bytes()).unwrap();
+        submission["plan"] = serde_json::to_value(plan).unwrap();
+        let (status, accepted) =
+            http(&gate.api, "POST", "/api/v1/jobs", &[], &submission.to_string());
 
         assert_eq!(status, 201, "{release}: {accepted}");
         let accepted: Value = serde_json::from_str(&accepted).unwrap();
@@ -295,19 +299,24 @@ fn the_plan_of_each_release_sends_what_that_release_sent() {
 }
 
 #[test]
-fn a_plan_of_a_later_release_is_refused_whatever_its_shape() {
+fn a_client_of_another_release_is_refused_whatever_the_shape_of_its_plan() {
     let world = World::new();
     let gate = world.control();
-    let mut same_shape = read_json(&file(THIRD, "submission.json"));
-    same_shape["plan"]["format"] = 9.into();
+    let earlier =
+        RELEASES.map(|release| (read_json(&file(release, "submission.json")), "an earlier"));
+    let later = (json!({ "key": "k", "plan": { "format": 9, "flows": [] } }), "a later");
 
-    for submission in [same_shape, json!({ "key": "k", "plan": { "format": 9, "flows": [] } })] {
+    for (submission, age) in earlier.into_iter().chain([later]) {
         let (status, problem) =
             http(&gate.api, "POST", "/api/v1/jobs", &[], &submission.to_string());
 
         assert_eq!(status, 422, "{problem}");
-        assert!(problem.contains("the plan has format 9, but Hyperscale"), "{problem}");
+        assert!(problem.contains(&format!("this client is of {age} release")), "{problem}");
     }
+
+    let header = [("hyperscale-plan-format", "9")];
+    let (status, problem) = http(&gate.api, "GET", "/api/v1/jobs", &header, "");
+    assert!(status == 422 && problem.contains("upgrade the cluster"), "{problem}");
 }
 
 #[test]

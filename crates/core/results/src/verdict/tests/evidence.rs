@@ -200,9 +200,18 @@ fn scopes(parts: &[Stats<SparseHistogram>]) -> Vec<DatacenterMetrics<'_, SparseH
         .collect()
 }
 
-/// Turns the plan into that of a script from an earlier release, whose policies are implied.
+/// Turns the plan into that of a script with the rules of k6.
 fn as_script(plan: &mut Plan) {
-    plan.stated_policies = None;
+    plan.policies = hyperscale_plan::Policies {
+        passes_without_data: true,
+        ignores_unanswered: true,
+        fails_only_by_thresholds: true,
+        excuses_generator_limits: true,
+        time_base: hyperscale_plan::TimeBase::WholeTest,
+        records_own_metrics: true,
+        once_is_lifecycle: true,
+        ..Default::default()
+    };
     plan.workflows[1].steps[0].action = Action::Script(Box::new(ScriptStep {
         step: StepIndex(2),
         script: ScriptIndex(0),

@@ -50,7 +50,7 @@ impl HttpCall {
             Some(("method", constant(method))),
             method_from.as_ref().map(|method| ("method_from", text(method))),
             Some(("url", text(url))),
-            base.as_ref().map(|base| ("base", constant(&base.to_text()))),
+            base.as_ref().map(|base| ("base", constant(base))),
             (!headers.is_empty()).then(|| ("headers", texts(headers))),
             (!query.is_empty()).then(|| ("query", texts(query))),
             body.to_key(),
@@ -58,10 +58,6 @@ impl HttpCall {
             private.as_deref().map(|parts| ("private", constant(parts))),
             Some(("redirects", constant(redirects))),
             events.as_ref().map(|events| ("events", constant(events))),
-            // `having` is a JSON pointer that selects the server-sent events that count.
-            // Serializing `events` skips it. It is a separate key, so that earlier releases reject
-            // it instead of ignoring it.
-            events.as_ref().and_then(|events| Some(("having", constant(events.having.as_ref()?)))),
             page.as_ref().map(FromPage::to_key),
             (*options != RequestOptions::default()).then(|| ("options", constant(options))),
         ]);
@@ -98,7 +94,7 @@ impl HttpCall {
             "method_from" => self.method_from = Some(read_text(value)?),
             "url" => self.url = read_text(value)?,
             // A URL that begins with a placeholder may be relative to this base URL.
-            "base" => self.base = Some(BaseUrl::from_text(read_constant(value)?)),
+            "base" => self.base = Some(read_constant(value)?),
             "headers" => self.headers = read_texts(value)?,
             "query" => self.query = read_texts(value)?,
 
@@ -147,8 +143,6 @@ impl HttpCall {
             "options" => self.options = read_constant(value)?,
             "redirects" => self.redirects = read_constant(value)?,
             "events" => self.events = read_constant(value)?,
-            // This key extends `events`, which precedes it.
-            "having" => self.events.as_mut()?.having = Some(read_constant(value)?),
             _ => return None,
         }
         Some(())

@@ -53,7 +53,7 @@ proptest! {
         events in any::<Option<(Option<String>, Option<u64>)>>(),
     ) {
         let events = events.map(|(until, count)| EventLimit { having: until.clone(), until, count });
-        let base = base.map(BaseUrl::from_text);
+        let base = base.map(if redirects % 2 == 0 { BaseUrl::Link } else { BaseUrl::Target });
         let options = RequestOptions { ignores_cookies: redirects % 2 == 0, ..RequestOptions::default() };
         let method_from = (redirects == 7).then(|| url.clone());
         let default_headers = headers.iter().map(|(name, _)| name.clone()).collect();
