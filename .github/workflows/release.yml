@@ -1,4 +1,4 @@
-# A tag such as v0.3.0 builds what people install, and attests where it came from.
+# A tag such as v0.4.0 builds what people install, and attests where it came from.
 name: release
 on:
   push:

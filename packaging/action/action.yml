@@ -3,7 +3,7 @@
 #   permissions: { pull-requests: write }
 #   steps:
 #     - uses: actions/checkout@v5
-#     - uses: OWNER/hyperscale/packaging/action@v0.3.0
+#     - uses: OWNER/hyperscale/packaging/action@v0.4.0
 #       with: { test: load/checkout.yaml }
 name: Hyperscale
 description: Run a load test, and show its summary in the pull request
@@ -16,7 +16,7 @@ inputs:
     default: ""
   version:
     description: Release to use; by default the one that this action belongs to
-    default: v0.3.0
+    default: v0.4.0
   comment:
     description: Whether the summary becomes a comment of the pull request
     default: "true"
