@@ -77,7 +77,10 @@ fn parse_url(text: String, base: Option<String>) -> Option<Vec<String>> {
 }
 
 fn parse_dotenv(ctx: Ctx<'_>, text: String) -> Result<BTreeMap<String, String>> {
-    or_throw(&ctx, dotenv::parse(&text))
+    // The script may run on a worker, whose environment it must not see.
+    let mut variables = dotenv::Variables::default();
+    or_throw(&ctx, variables.read(&text, &|_| None))?;
+    Ok(variables.values)
 }
 
 fn decode_utf8(data: Value<'_>) -> Result<String> {

@@ -35,7 +35,7 @@ pub(crate) const BANDWIDTH: Target = Target {
 pub(crate) const ENV_FILE: Target = Target {
     name: "env-file",
     run: |input| {
-        let mut variables = hyperscale_charset::dotenv::ComposeVariables::default();
+        let mut variables = hyperscale_charset::dotenv::Variables::default();
         let is_valid = variables.read(&String::from_utf8_lossy(input), &|_| None).is_ok();
 
         if let Some(value) = variables.values.remove("A").filter(|it| !it.contains(['\\', '\r'])) {

@@ -102,10 +102,29 @@ fn dotenv_files_are_loaded_only_on_request() {
 }
 
 #[test]
+fn dotenv_refuses_a_reference_to_an_unset_variable() {
+    let world = World::new();
+    world.write(".env", "A=1\nPASSWORD=xy$UNSET_PART");
+    let scripts =
+        ["import 'k6/x/dotenv';", "import { parse } from 'k6/x/dotenv'; parse('A=1\\nB=$PATH');"];
+
+    for (script, stage) in scripts.into_iter().zip(["test", "false"]) {
+        world.write("test.js", format!("{script}\n{EMPTY}"));
+
+        let mut command = world.command();
+        command.args(["k6", "run", "test.js"]).env("K6_ENV", stage);
+        let ended = Process::start(&mut command).end(WITHIN);
+
+        assert!(ended.stderr.contains("line 2 refers to a variable that is not set"), "{ended}");
+        assert!(!ended.stdout.contains("iterations"), "{ended}");
+    }
+}
+
+#[test]
 fn dotenv_parses_what_it_writes() {
     let world = World::new();
     let script = r#"import { parse, stringify } from 'k6/x/dotenv';
-        const variables = { A: '007', B: 'say "$A"\n\\', C: '7' };
+        const variables = { A: '007', B: 'say "$A"!`\n\\', C: '7' };
         if (JSON.stringify(parse(stringify(variables))) !== JSON.stringify(variables)) {
           throw new Error(stringify(variables));
         }"#;

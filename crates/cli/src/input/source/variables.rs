@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use hyperscale_charset::dotenv::ComposeVariables;
+use hyperscale_charset::dotenv::Variables;
 use hyperscale_plan::OtherVariables;
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_yaml::Compiled;
@@ -19,11 +19,11 @@ const SET_BY_SYSTEM: [&str; 9] =
 const MISSPELLED_CHARS_MIN: usize = 6;
 
 /// The variables of all `--env-file` flags. A later file overrides an earlier one.
-pub(super) struct EnvFiles(ComposeVariables);
+pub(super) struct EnvFiles(Variables);
 
 impl EnvFiles {
     pub(super) fn read(args: &LoadArgs) -> Result<Self, Failure> {
-        let mut variables = ComposeVariables::default();
+        let mut variables = Variables::default();
         for path in &args.adjust.env_files {
             read_file(path, &mut variables)?;
         }
@@ -87,15 +87,13 @@ impl EnvFiles {
     }
 }
 
-fn read_file(path: &Path, variables: &mut ComposeVariables) -> Result<(), Failure> {
+fn read_file(path: &Path, variables: &mut Variables) -> Result<(), Failure> {
     let subject = format!("--env-file {}", path.display());
     let invalid = |error: &dyn std::error::Error| Failure::caused(Exit::Invalid, &subject, error);
 
     let bytes = hyperscale_system::files::read_input(path).map_err(|error| invalid(&error))?;
     let text = hyperscale_charset::decode(&bytes).map_err(|error| invalid(&error))?;
-    variables
-        .read(&text.with_line_feeds(), &|name| std::env::var(name).ok())
-        .map_err(|error| invalid(&error))
+    variables.read(&text.text, &|name| std::env::var(name).ok()).map_err(|error| invalid(&error))
 }
 
 /// The name in `NAME=VALUE`.

@@ -6,6 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use hyperscale_charset::dotenv::Variables;
+
+use super::error::InvalidSetting;
 use super::{Notice, Settings, SettingsError};
 
 /// Asks for the files without a change to the script.
@@ -22,14 +25,6 @@ pub(super) enum Dotenv {
     Offered(PathBuf),
 }
 
-/// The contents of all files of a stage.
-#[derive(Default)]
-struct Contents {
-    variables: BTreeMap<String, String>,
-    /// A warning for each file that is left out.
-    notices: Vec<Notice>,
-}
-
 impl Settings {
     /// Allows the files in `folder` to be loaded, and loads them if the environment asks for that.
     pub(super) fn offer_dotenv(&mut self, folder: &Path) -> Result<(), SettingsError> {
@@ -44,9 +39,9 @@ impl Settings {
         let Dotenv::Offered(folder) = std::mem::take(&mut self.dotenv) else { return Ok(()) };
         // A folder of such a name is usually a virtual environment of Python.
         let is_wanted = |path: &Path| path.exists() && !path.is_dir();
-        let Contents { variables, notices } = self.read_unset_variables(&folder, is_wanted);
+        let variables =
+            self.read_unset_variables(&folder, is_wanted).map_err(SettingsError::Usage)?;
 
-        self.notices.extend(notices);
         self.read_variables(&variables)?;
         self.variable_notices.retain(|(name, _)| name != STAGE);
         self.system.extend(variables);
@@ -56,8 +51,9 @@ impl Settings {
     /// Warns if a script reads a variable that only a file has, and the files are not loaded.
     pub(crate) fn unloaded_dotenv_warning(&self, read: &BTreeSet<String>) -> Option<Notice> {
         let Dotenv::Offered(folder) = &self.dotenv else { return None };
-        // Password managers provide such files as pipes, which could block.
-        let variables = self.read_unset_variables(folder, Path::is_file).variables;
+        // Password managers provide such files as pipes, which could block. A malformed file is no
+        // error here, because nobody has asked for it.
+        let variables = self.read_unset_variables(folder, Path::is_file).ok()?;
 
         let name = variables.keys().find(|name| read.contains(*name))?;
         Some(Notice::Warning(format!(
@@ -66,29 +62,27 @@ impl Settings {
         )))
     }
 
-    fn read_unset_variables(&self, folder: &Path, is_wanted: fn(&Path) -> bool) -> Contents {
+    fn read_unset_variables(
+        &self,
+        folder: &Path,
+        is_wanted: fn(&Path) -> bool,
+    ) -> Result<BTreeMap<String, String>, InvalidSetting> {
         let stage = self.system.get(STAGE).map_or("", String::as_str);
+        let environment = |name: &str| self.env.get(name).or(self.system.get(name)).cloned();
 
-        let mut contents = Contents::default();
+        let mut variables = Variables::default();
         for name in file_names(stage).into_iter().filter(|name| is_wanted(&folder.join(name))) {
-            let problem = match hyperscale_system::files::open_input(folder.join(&name))
+            let path = PathBuf::from(name);
+            let text = hyperscale_system::files::open_input(folder.join(&path))
                 .and_then(hyperscale_charset::read_from)
-            {
-                Ok(text) => match hyperscale_charset::dotenv::parse(&text) {
-                    Ok(variables) => {
-                        contents.variables.extend(variables);
-                        continue;
-                    }
-                    Err(error) => error.to_string(),
-                },
-                Err(error) => error.to_string(),
-            };
-            contents.notices.push(Notice::Warning(format!("{name} is not loaded: {problem}")));
+                .map_err(|cause| InvalidSetting::UnreadableFile { path: path.clone(), cause })?;
+            variables
+                .read(&text, &environment)
+                .map_err(|cause| InvalidSetting::MalformedDotenv { path, cause })?;
         }
 
-        let is_set = |name: &String| self.system.contains_key(name) || self.env.contains_key(name);
-        contents.variables.retain(|name, _| !is_set(name));
-        contents
+        variables.values.retain(|name, _| environment(name).is_none());
+        Ok(variables.values)
     }
 }
 

@@ -28,4 +28,6 @@ pub enum InvalidSetting {
     UnreadableFile { path: PathBuf, cause: std::io::Error },
     #[error("{path}: {cause}")]
     MalformedFile { path: PathBuf, cause: serde_json::Error },
+    #[error("{path}: {cause}")]
+    MalformedDotenv { path: PathBuf, cause: hyperscale_charset::dotenv::DotenvError },
 }

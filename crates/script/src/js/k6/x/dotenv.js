@@ -8,7 +8,7 @@ const ESCAPES = { '\n': '\\n', '\r': '\\r' };
 /** @param {string} value */
 function quoted(value) {
   if (/^(0|-?[1-9]\d{0,17})$/.test(value)) return value;
-  return `"${value.replace(/[\\\n\r"!$`]/g, (character) => ESCAPES[character] ?? `\\${character}`)}"`;
+  return `"${value.replace(/[\\\n\r"$]/g, (character) => ESCAPES[character] ?? `\\${character}`)}"`;
 }
 
 /** @param {unknown} content */
