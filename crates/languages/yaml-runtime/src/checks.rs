@@ -171,6 +171,7 @@ impl ResponseContext<'_, '_> {
             // `index` chooses among several matches. Only a random choice uses `random`.
             _ => compiled.extract(view, capture.index, self.random),
         };
+        let found = found.filter(|value| is_intact(value, view));
 
         // A body that cannot be read may contain the value, so the default does not apply.
         let is_body_unreadable = view.unreadable().is_some() && capture.from.is_in_body();
@@ -282,6 +283,14 @@ impl StepVu {
         }
         has_all
     }
+}
+
+/// Whether a captured value is free of the body's invalid bytes, which a later request would send
+/// as U+FFFD. If it is not, the body is recorded as unreadable.
+fn is_intact(value: &Value, view: &ResponseView<'_>) -> bool {
+    let is_suspect =
+        view.has_invalid_text() && value.to_string().contains(char::REPLACEMENT_CHARACTER);
+    !is_suspect || view.require_valid_text().is_ok()
 }
 
 /// The variables of JMeter are strings, and `null` gets the default.

@@ -18,7 +18,15 @@ pub enum BodyError {
     Utf32,
     #[error("unknown charset `{0}`")]
     UnknownCharset(Box<str>),
-    #[error("the JSON has bytes that its character set lacks")]
+    #[error(
+        "the body is not valid in its character set, so only its ASCII text can be checked or \
+         captured; the server must send UTF-8, or name the right `charset` in `content-type`"
+    )]
+    InvalidBytesInText,
+    #[error(
+        "the JSON is not valid in its character set; the server must send UTF-8, or name the right \
+         `charset` in `content-type`"
+    )]
     InvalidBytesInJson,
     #[error("the body is not valid JSON: {0}")]
     InvalidJson(Box<JsonError>),
@@ -37,6 +45,7 @@ impl BodyError {
             Self::Undecodable { .. }
             | Self::Utf32
             | Self::UnknownCharset(_)
+            | Self::InvalidBytesInText
             | Self::InvalidBytesInJson
             | Self::InvalidJson(_) => Unreadable::Broken,
         }

@@ -94,7 +94,11 @@ impl CompiledCapture {
                 choose(found.into_iter(), index, random)
             }
             Extractor::Regex(regex) => {
-                choose(regex_matches(regex, response.text().ok()?), index, random)
+                let text = response.text().ok()?;
+                if response.has_invalid_text() && depends_on_invalid_bytes(regex, text) {
+                    response.require_valid_text().ok()?;
+                }
+                choose(regex_matches(regex, text), index, random)
             }
 
             // A header can occur several times, and each line is searched separately.
@@ -155,6 +159,16 @@ fn extract_json(
         response.record_unreadable(Unreadable::TooLarge, &reason);
         None
     })
+}
+
+/// Whether the bytes that decoding has replaced could change what a pattern matches. For example,
+/// `\w+` stops at the U+FFFD that stands for the `ö` of `Köln`.
+fn depends_on_invalid_bytes(regex: &Regex, text: &str) -> bool {
+    let borders_on_replacement = |found: regex::Match<'_>| {
+        text[..found.start()].ends_with(char::REPLACEMENT_CHARACTER)
+            || text[found.end()..].starts_with(char::REPLACEMENT_CHARACTER)
+    };
+    !regex.as_str().is_ascii() || regex.find_iter(text).any(borders_on_replacement)
 }
 
 /// Returns the whole body as a string, unless it is binary data, which decoding would corrupt.

@@ -115,6 +115,11 @@ fn eval_binary(
             | (BinaryOp::NotEqual, Value::Bool(true))
     );
     if operands_differ {
+        let has_invalid_text = scope.response().is_some_and(ResponseFields::has_invalid_text);
+        if has_invalid_text && is_non_ascii_text(&left_value) && is_non_ascii_text(&right_value) {
+            require_valid_text(scope)?;
+        }
+
         let left = mixed::Evaluated { expr: left, value: &left_value };
         let right = mixed::Evaluated { expr: right, value: &right_value };
         mixed::check_mismatch(op, left, right, scope)?;
@@ -153,6 +158,20 @@ fn response(scope: &dyn Scope) -> Result<&dyn ResponseFields, EvalError> {
 
 fn body_text(scope: &dyn Scope) -> Result<&str, EvalError> {
     response(scope)?.text().map_err(EvalError::from)
+}
+
+/// Fails if the text of the response has invalid bytes, which may be the characters that an
+/// expression has looked for in vain. A negated check would otherwise pass.
+fn require_valid_text(scope: &dyn Scope) -> Result<(), EvalError> {
+    Ok(scope.response().map_or(Ok(()), ResponseFields::require_valid_text)?)
+}
+
+fn is_non_ascii_text(value: &Value) -> bool {
+    match value {
+        Value::Text(text) => !text.is_ascii(),
+        Value::List(items) => items.iter().any(is_non_ascii_text),
+        _ => false,
+    }
 }
 
 fn failed<T>(message: impl Into<String>) -> Result<T, EvalError> {

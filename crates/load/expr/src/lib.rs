@@ -200,6 +200,24 @@ pub trait ResponseFields {
     ///
     /// As [`ResponseFields::body`], or if the character set is unknown.
     fn text(&self) -> Result<&str, BodyError>;
+    /// Whether [`ResponseFields::text`] has been read, and has U+FFFD in place of invalid bytes.
+    fn has_invalid_text(&self) -> bool {
+        false
+    }
+    /// Guards a result that depends on characters outside ASCII. Other results are right even for
+    /// a body in an undeclared encoding, such as Latin-1.
+    ///
+    /// # Errors
+    ///
+    /// If the text has invalid bytes. The body is then recorded as unreadable.
+    fn require_valid_text(&self) -> Result<(), BodyError> {
+        if !self.has_invalid_text() {
+            return Ok(());
+        }
+        let error = BodyError::InvalidBytesInText;
+        self.record_unreadable(error.kind(), &error.to_string());
+        Err(error)
+    }
     /// Records why a check or a capture could not search the body.
     fn record_unreadable(&self, cause: Unreadable, why: &str);
     /// Calls `each` with the value of every header line of that name, ignoring case.

@@ -5,9 +5,6 @@ use std::borrow::Cow;
 use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 use hyperscale_expr::BodyError;
 
-/// Bytes of a page that are searched for a charset declaration (HTML, section 13.2.3.2).
-const PRESCAN_BYTES: usize = 1_024;
-
 /// A decoded body.
 #[derive(Debug, PartialEq, Eq)]
 pub struct BodyText<'a> {
@@ -17,44 +14,14 @@ pub struct BodyText<'a> {
     pub has_errors: bool,
 }
 
-/// Decodes a header value as UTF-8, falling back to Windows-1252.
+/// Decodes a header value. HTTP gives a header no way to name its encoding, and allows Latin-1
+/// (RFC 9110, section 5.5), so a value that is not UTF-8 is read as that.
 pub(crate) fn header_text(bytes: &[u8]) -> Cow<'_, str> {
     std::str::from_utf8(bytes)
         .map_or_else(|_| WINDOWS_1252.decode_without_bom_handling(bytes).0, Cow::Borrowed)
 }
 
-/// Returns the value after `name=`, which may be quoted.
-fn parameter_value<'a>(text: &'a [u8], name: &[u8]) -> Option<&'a [u8]> {
-    for (start, candidate) in text.windows(name.len()).enumerate() {
-        if candidate.eq_ignore_ascii_case(name)
-            && let Some(rest) = text[start + name.len()..].trim_ascii_start().strip_prefix(b"=")
-        {
-            let mut words = rest.split(|byte| b"\"'; \t\r\n>/?,".contains(byte));
-            return words.find(|word| !word.is_empty());
-        }
-    }
-    None
-}
-
-/// The character set that an XML declaration or a `meta` element names.
-fn declared_in_body(body: &[u8], is_html: bool) -> Option<&'static Encoding> {
-    let prefix = &body[..body.len().min(PRESCAN_BYTES)];
-    let mut labels = prefix.split(|&byte| byte == b'<').skip(1).filter_map(|tag| {
-        let tag = tag.split(|&byte| byte == b'>').next()?;
-        match tag.split_at_checked(4)? {
-            (b"?xml", rest) => parameter_value(rest, b"encoding"),
-            (name, rest) if is_html && name.eq_ignore_ascii_case(b"meta") => {
-                parameter_value(rest, b"charset")
-            }
-            _ => None,
-        }
-    });
-    // A declaration that could be read as ASCII is not in UTF-16, whatever it says.
-    labels.find_map(Encoding::for_label_no_replacement).map(Encoding::output_encoding)
-}
-
-/// Decodes a body by its byte order mark, else by its `content-type`, else by its own declaration.
-/// Without any of them it is UTF-8, or Windows-1252 if none of its characters looks like UTF-8.
+/// Decodes a body by its byte order mark, else by the `charset` of its `content-type`, else as UTF-8.
 ///
 /// # Errors
 ///
@@ -64,62 +31,26 @@ pub fn body_text<'a>(content_type: &str, body: &'a [u8]) -> Result<BodyText<'a>,
     if body.starts_with(b"\xff\xfe\0\0") || body.starts_with(b"\0\0\xfe\xff") {
         return Err(BodyError::Utf32);
     }
-    if let Some((encoding, mark_length)) = Encoding::for_bom(body) {
-        return Ok(decode_as(encoding, &body[mark_length..]));
-    }
 
-    let (media_type, parameters) = content_type.split_once(';').unwrap_or((content_type, ""));
-    let label = parameter_value(parameters.as_bytes(), b"charset");
-    let declared = match label {
-        // This gives `None` for an unknown or unsupported name.
-        Some(label) => Encoding::for_label_no_replacement(label),
-        None if has_suffix(media_type, "json") => None,
-        None => declared_in_body(body, media_type.is_empty() || has_suffix(media_type, "html")),
-    };
-    if let Some(encoding) = declared
-        && !may_be_mislabeled_utf8(encoding, media_type, label)
-    {
-        return Ok(decode_as(encoding, body));
-    }
+    let label = charset_label(content_type);
+    let declared = label.and_then(|label| Encoding::for_label_no_replacement(label.as_bytes()));
+    let (text, _encoding, has_errors) = declared.unwrap_or(UTF_8).decode(body);
 
-    // Without a reliable declaration, a body that is valid UTF-8 is read as UTF-8.
-    if let Some(text) = UTF_8.decode_without_bom_handling_and_without_replacement(body) {
-        return Ok(BodyText { text, has_errors: false });
+    match label {
+        Some(label) if has_errors && declared.is_none() => {
+            Err(BodyError::UnknownCharset(label.into()))
+        }
+        _ => Ok(BodyText { text, has_errors }),
     }
-
-    let fallback = match (declared, label) {
-        (Some(encoding), _) => encoding,
-        (None, Some(label)) => return Err(BodyError::UnknownCharset(header_text(label).into())),
-        (None, None) if body.utf8_chunks().all(|chunk| chunk.valid().is_ascii()) => WINDOWS_1252,
-        // Some multi-byte characters are valid, so this is UTF-8 with damaged parts.
-        (None, None) => UTF_8,
-    };
-    Ok(decode_as(fallback, body))
 }
 
-/// Whether UTF-8 should be tried before the declared encoding. JSON is UTF-8 by its standard, but
-/// servers add their default `charset` to it. True ASCII reads the same in UTF-8.
-fn may_be_mislabeled_utf8(
-    declared: &'static Encoding,
-    media_type: &str,
-    label: Option<&[u8]>,
-) -> bool {
-    declared.is_ascii_compatible()
-        && (has_suffix(media_type, "json")
-            || label.is_some_and(|label| label.eq_ignore_ascii_case(b"us-ascii")))
-}
-
-/// Whether a media type ends with `suffix`, ignoring case.
-#[inline]
-fn has_suffix(media_type: &str, suffix: &str) -> bool {
-    let media_type = media_type.trim().as_bytes();
-    let Some(start) = media_type.len().checked_sub(suffix.len()) else { return false };
-    media_type[start..].eq_ignore_ascii_case(suffix.as_bytes())
-}
-
-fn decode_as<'a>(encoding: &'static Encoding, bytes: &'a [u8]) -> BodyText<'a> {
-    let (text, has_errors) = encoding.decode_without_bom_handling(bytes);
-    BodyText { text, has_errors }
+/// Returns the `charset` parameter of a content type. The `mime` crate would allocate to find it.
+fn charset_label(content_type: &str) -> Option<&str> {
+    content_type.split([';', ',']).skip(1).find_map(|parameter| {
+        let (name, value) = parameter.split_once('=')?;
+        let is_charset = name.trim_ascii().eq_ignore_ascii_case("charset");
+        is_charset.then(|| value.trim_ascii().trim_matches(['"', '\'']))
+    })
 }
 
 #[cfg(test)]
@@ -127,29 +58,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_is_read_in_the_character_set_that_it_has() {
-        let rows: [(&str, &[u8], &str); 14] = [
+    fn a_body_is_read_in_the_character_set_of_its_mark_or_its_header() {
+        let rows: [(&str, &[u8], &str); 9] = [
             ("text/html; charset=ISO-8859-1", b"K\xf6ln", "Köln"),
             ("text/plain;Charset=\"windows-1251\"", b"\xcc\xe8\xf0", "Мир"),
             ("text/html; x=1; charset=Shift_JIS", b"\x93\xfa\x96\x7b", "日本"),
             ("text/plain; charset=utf-16le", b"a\0\xe9\0", "aé"),
             ("text/plain; charset=iso-8859-1", b"\xfe\xff\0a", "a"),
             ("text/plain", b"\xef\xbb\xbfa", "a"),
-            ("text/html", b"<META charset='koi8-r'>\xcd", "<META charset='koi8-r'>м"),
-            (
-                "text/html",
-                b"<meta content=\"a; charset=gbk\">\xd6\xd0",
-                "<meta content=\"a; charset=gbk\">中",
-            ),
-            (
-                "text/xml",
-                b"<?xml encoding=\"ISO-8859-2\"?>\xb3",
-                "<?xml encoding=\"ISO-8859-2\"?>ł",
-            ),
-            ("text/xml", "<?xml encoding='utf-16'?>é".as_bytes(), "<?xml encoding='utf-16'?>é"),
-            ("application/json; charset=iso-8859-1", "\"é\"".as_bytes(), "\"é\""),
+            ("text/xml", "é".as_bytes(), "é"),
             ("application/json; charset=iso-8859-1", b"\"\xe9\"", "\"é\""),
-            ("", b"\x80 5", "€ 5"),
             ("text/plain; charset=binary", "é".as_bytes(), "é"),
         ];
         for (kind, bytes, text) in rows {
@@ -161,6 +79,15 @@ mod tests {
     }
 
     #[test]
+    fn utf_8_is_not_copied() {
+        for kind in ["", "application/json", "text/html; charset=UTF-8"] {
+            let decoded = body_text(kind, "Köln".as_bytes()).unwrap();
+
+            assert!(matches!(decoded.text, Cow::Borrowed("Köln")), "{kind}");
+        }
+    }
+
+    #[test]
     fn undecodable_bodies_are_reported() {
         assert!(body_text("", b"\xff\xfe\0\0a\0\0\0").unwrap_err().to_string().contains("UTF-32"));
         assert_eq!(
@@ -168,8 +95,8 @@ mod tests {
             Err("unknown charset `cp037`".into())
         );
         assert_eq!(
-            body_text("", b"\xc3\xa9\xff"),
-            Ok(BodyText { text: "é\u{fffd}".into(), has_errors: true })
+            body_text("text/html", b"<meta charset=latin1>\xe9"),
+            Ok(BodyText { text: "<meta charset=latin1>\u{fffd}".into(), has_errors: true })
         );
     }
 }

@@ -270,6 +270,10 @@ impl ResponseFields for ResponseView<'_> {
         self.decoded_text().map(|decoded| &*decoded.text)
     }
 
+    fn has_invalid_text(&self) -> bool {
+        matches!(self.text.get(), Some(Ok(BodyText { has_errors: true, .. })))
+    }
+
     fn record_unreadable(&self, cause: Unreadable, message: &str) {
         self.unreadable.get_or_init(|| (cause, message.to_owned()));
     }

@@ -85,15 +85,13 @@ mod tests {
         }
 
         for header in &headers {
-            for start in ["", "<meta charset=iso-2022-jp>", "<meta charset=utf-16>"] {
-                for byte in 0..=u8::MAX {
-                    let kept = response(header, &[start.as_bytes(), &[byte]].concat());
+            for byte in 0..=u8::MAX {
+                let kept = response(header, &[byte]);
 
-                    if is_plain(&kept) {
-                        let body = whole_body(&kept).unwrap();
-                        let text = kept.text_of(&body).unwrap().text;
-                        assert_eq!(text.as_bytes(), kept.body.as_slice(), "{header}");
-                    }
+                if is_plain(&kept) {
+                    let body = whole_body(&kept).unwrap();
+                    let text = kept.text_of(&body).unwrap().text;
+                    assert_eq!(text.as_bytes(), kept.body.as_slice(), "{header}");
                 }
             }
         }

@@ -256,6 +256,33 @@ workflows:
 }
 
 #[test]
+fn only_the_ascii_text_of_a_body_in_undeclared_latin_1_is_usable() {
+    let mut world = World::new();
+    let page = b"<h1>K\xf6ln</h1><p>token=abc city=K\xf6ln.</p><b>abc</b>";
+    let server = MockServer::http(|_| Response::ok().body(page.to_vec()));
+    world.url = server.url();
+    let rows = [
+        (r#"check: [ 'body.contains("token")' ]"#, Outcome::Ok),
+        (r#"check: [ '!body.contains("error")', 'body != ""' ]"#, Outcome::Ok),
+        (r"capture: { a: { regex: 'token=(\w+)' } }", Outcome::Ok),
+        ("capture: { a: { css: b }, b: { bytes: true } }", Outcome::Ok),
+        (r#"check: [ '!body.contains("Köln")' ]"#, Outcome::CheckFailed),
+        (r#"check: [ '!body.matches("Köln")' ]"#, Outcome::CheckFailed),
+        (r#"check: [ 'css("h1") != "Köln"' ]"#, Outcome::CheckFailed),
+        (r#"check: [ '!("Köln" in css_all("h1"))' ]"#, Outcome::CheckFailed),
+        (r#"capture: { a: { xpath: '//h1[.="Köln"]', default: none } }"#, Outcome::CheckFailed),
+        (r"capture: { a: { regex: 'city=(\w+)' } }", Outcome::CheckFailed),
+        ("capture: { a: { css: h1, default: none } }", Outcome::CheckFailed),
+    ];
+
+    for (keys, outcome) in rows {
+        let (outcomes, _) = sent(&world, &format!("get: /, {keys}"));
+
+        assert_eq!(outcomes[outcome], 1, "{keys}: {outcomes:?}");
+    }
+}
+
+#[test]
 fn compressed_responses_are_checked_and_shown_as_text() {
     // `{"greeting":"hello hello hello hello"}`, made by zstd's own command.
     let body = b"\x28\xb5\x2f\xfd\x24\x26\xdd\x00\x00\xa8\x7b\x22\x67\x72\x65\x65\x74\x69\x6e\x67\x22\x3a\x22\x68\x65\x6c\x6c\x6f\x20\x22\x7d\x01\x00\x33\x97\x30\xbf\x16\xf0\xf6";

@@ -11,7 +11,7 @@ use hyperscale_plan::expr::{BinaryOp, Expr, Function, Value, Var};
 use hyperscale_plan::units::shorten;
 
 use super::arguments::{required_text, with_bytes, with_text};
-use super::{failed, inspect};
+use super::{failed, inspect, require_valid_text};
 use crate::binary::{digest, gzip, hex, hex_bytes};
 use crate::escape::escape;
 use crate::fake::fake;
@@ -93,10 +93,7 @@ pub(super) fn call(
         // Regular expressions.
         (Function::Matches, [text, pattern]) => matches_regex(text, pattern, scope),
         // The result has one list per match, with the whole match and then its capture groups.
-        (Function::Groups, [text, pattern]) => {
-            let regex = cached_regex(&required_text(pattern, scope)?)?;
-            with_text(text, scope, |text| text::groups(text.unwrap_or_default(), &regex))?
-        }
+        (Function::Groups, [text, pattern]) => regex_groups(text, pattern, scope),
         (Function::ReplaceMatches, [text, pattern, new]) => {
             let regex = cached_regex(&required_text(pattern, scope)?)?;
             text::replace_matches(&required_text(text, scope)?, &regex, &required_text(new, scope)?)
@@ -223,20 +220,40 @@ fn has_substring(
     };
     let part: &str = part;
 
-    with_text(text, scope, |text| {
-        Value::Bool(text.is_some_and(|text| match function {
+    let is_found = with_text(text, scope, |text| {
+        text.is_some_and(|text| match function {
             Function::Contains => text.contains(part),
             Function::StartsWith => text.starts_with(part),
             _ => text.ends_with(part),
-        }))
-    })
+        })
+    })?;
+    if !is_found && !part.is_ascii() {
+        require_valid_text(scope)?;
+    }
+    Ok(Value::Bool(is_found))
 }
 
 fn matches_regex(text: &Expr, pattern: &Expr, scope: &mut dyn Scope) -> Result<Value, EvalError> {
     let pattern = pattern.eval(scope)?;
     let Value::Text(pattern) = &pattern else { return failed("the pattern must be a string") };
     let regex = cached_regex(pattern)?;
-    with_text(text, scope, |text| Value::Bool(text.is_some_and(|text| regex.is_match(text))))
+
+    let is_found = with_text(text, scope, |text| text.is_some_and(|text| regex.is_match(text)))?;
+    if !is_found && !pattern.is_ascii() {
+        require_valid_text(scope)?;
+    }
+    Ok(Value::Bool(is_found))
+}
+
+fn regex_groups(text: &Expr, pattern: &Expr, scope: &mut dyn Scope) -> Result<Value, EvalError> {
+    let pattern = required_text(pattern, scope)?;
+    let regex = cached_regex(&pattern)?;
+
+    let groups = with_text(text, scope, |text| text::groups(text.unwrap_or_default(), &regex))?;
+    if !pattern.is_ascii() {
+        require_valid_text(scope)?;
+    }
+    groups
 }
 
 fn hash(

@@ -25,6 +25,7 @@ pub(crate) struct Css {
     attribute: Option<String>,
     /// Whether the start of a page can determine the first match.
     may_stop_early: bool,
+    is_ascii: bool,
 }
 
 impl Css {
@@ -51,7 +52,8 @@ impl Css {
             SelectorError::Invalid if text.starts_with('/') => PatternError::XPathAsCss,
             _ => PatternError::CssSyntax(error),
         })?;
-        Ok(Self { may_stop_early: selector.depends_only_on_ancestors(), selector, attribute })
+        let may_stop_early = selector.depends_only_on_ancestors();
+        Ok(Self { selector, attribute, may_stop_early, is_ascii: text.is_ascii() })
     }
 
     /// The values of the elements that match, or only the first.
@@ -61,6 +63,10 @@ impl Css {
         wanted: Matches,
     ) -> Result<Vec<Value>, EvalError> {
         let text = response.text()?;
+        if !self.is_ascii {
+            response.require_valid_text()?;
+        }
+
         let media_type = media_type(response);
         // Selectors always parse the body as HTML, which would misread XML. XHTML is accepted.
         if media_type.ends_with("xml") && !media_type.contains("html") && !text.is_empty() {

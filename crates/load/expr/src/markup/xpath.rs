@@ -21,7 +21,10 @@ const OPERATORS_MAX: usize = 48;
 const VISITS_MAX: usize = 8_000_000;
 
 /// A compiled path.
-pub(crate) struct XPath(Compiled);
+pub(crate) struct XPath {
+    compiled: Compiled,
+    is_ascii: bool,
+}
 
 impl XPath {
     pub(crate) fn new(text: &str) -> Result<Self, PatternError> {
@@ -38,7 +41,7 @@ impl XPath {
         let text =
             long_numbers::replace(text, Syntax::XPath, |digits| format!("number('{digits}')"));
         let expr = xpath_eval::parse(&text).map_err(Box::new)?;
-        Ok(Self(compile(&expr, Usage::Value)))
+        Ok(Self { compiled: compile(&expr, Usage::Value), is_ascii: text.is_ascii() })
     }
 
     /// Returns the texts of the matching nodes, or the one value that the expression computes.
@@ -48,11 +51,15 @@ impl XPath {
         wanted: Matches,
     ) -> Result<Vec<Value>, EvalError> {
         let text = response.text()?;
+        if !self.is_ascii {
+            response.require_valid_text()?;
+        }
+
         let nodes = response.trees().nodes(text, &media_type(response));
         let nodes = nodes.map_err(|error| error.record_on(response))?;
 
         nodes.visits_left.set(VISITS_MAX);
-        let result = search::evaluate(&self.0, nodes)
+        let result = search::evaluate(&self.compiled, nodes)
             .map_err(|error| MarkupError::XPathEvaluation(error.into()).record_on(response))?;
         let found = values_of(&result, wanted);
 

@@ -60,7 +60,7 @@ pub(super) const TEXTS: [(&str, &[u8], &str); 8] = [
     ("text/plain; charset=Shift_JIS", b"\x93\xfa\x96\x7b", "日本"),
     ("text/plain; charset=utf-16", b"\xff\xfea\0\xe9\0", "aé"),
     ("application/json", b"\xef\xbb\xbf{}", "{}"),
-    ("text/html", b"<meta charset=koi8-r>\xcd", "<meta charset=koi8-r>м"),
+    ("text/html", "<meta charset=koi8-r>м".as_bytes(), "<meta charset=koi8-r>м"),
 ];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
