@@ -19,17 +19,24 @@ export function size(bytes) {
 }
 
 /**
- * The text of a file in UTF-8 or UTF-16, with line feeds.
+ * The text of a file in UTF-8, or in UTF-16 with a byte order mark. Its lines end with line feeds.
  * @param {Upload} upload
  */
 export function textOf({ path, bytes }) {
   const [a, b] = bytes,
-    encoding = (a === 0xff && b === 0xfe) || b === 0 ? "utf-16le" : (a === 0xfe && b === 0xff) || a === 0 ? "utf-16be" : "utf-8";
+    encoding = a === 0xff && b === 0xfe ? "utf-16le" : a === 0xfe && b === 0xff ? "utf-16be" : "utf-8",
+    refusal = `${path} is not text in UTF-8, or in UTF-16 with a byte order mark; save it as UTF-8`;
+
+  let text;
   try {
-    return new TextDecoder(encoding, { fatal: true }).decode(bytes).replace(/\r\n?/g, "\n");
+    text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
   } catch (cause) {
-    throw new Error(`${path} is not text in UTF-8 or UTF-16; save it as UTF-8`, { cause });
+    throw new Error(refusal, { cause });
   }
+
+  // ASCII in UTF-16 or UTF-32 is also valid UTF-8, with zeros between its letters.
+  if (text.includes("\0")) throw new Error(refusal);
+  return text.replace(/\r\n?/g, "\n");
 }
 
 /** @param {Uint8Array} bytes */

@@ -8,9 +8,10 @@ const chosen = (path, size = 1) => ({ path, file: { size, arrayBuffer: async () 
 test("text is read as editors save it", () => {
   const text = "name: Åsa\r\nb: 1\r\n",
     little = Buffer.from("\ufeff" + text, "utf16le");
-  for (const bytes of [Buffer.from(text), Buffer.from("\ufeff" + text), little, little.subarray(2), Buffer.from(little).swap16()])
+  for (const bytes of [Buffer.from(text), Buffer.from("\ufeff" + text), little, Buffer.from(little).swap16()])
     assert.equal(textOf({ path: "a.yaml", bytes }), "name: Åsa\nb: 1\n");
-  assert.throws(() => textOf(upload("a.yaml", text, "latin1")), /a\.yaml is not text in UTF-8 or UTF-16/);
+  assert.throws(() => textOf(upload("a.yaml", text, "latin1")), /a\.yaml is not text in UTF-8/);
+  assert.throws(() => textOf(upload("a.yaml", "b: 1", "utf16le")), /UTF-16 with a byte order mark/);
 });
 
 test("every byte survives Base64", () => {

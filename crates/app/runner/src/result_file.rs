@@ -49,7 +49,7 @@ enum ResultFileError {
     /// The file has another format, which the string describes.
     #[error("it is {0}")]
     Other(&'static str),
-    #[error("its text is neither UTF-8 nor UTF-16 (line {})", .0.line)]
+    #[error(transparent)]
     Encoding(hyperscale_charset::DecodeError),
     #[error("it ends in the middle of its JSON, so it was cut off")]
     Truncated,

@@ -60,7 +60,7 @@ pub(crate) async fn import(args: ImportArgs) -> Result<Exit, Failure> {
 
 fn read_text(path: &Path) -> Result<String, Failure> {
     let bytes = read_bytes(path)?;
-    let decoded = hyperscale_charset::decode_or_guess(&bytes).map_err(|error| {
+    let decoded = hyperscale_charset::decode(&bytes).map_err(|error| {
         Failure::caused(Exit::Invalid, &format!("cannot read {}", path.display()), &error)
     })?;
     Ok(decoded.text.to_string())

@@ -8,8 +8,8 @@ use hyperscale_runner::exit::Failure;
 pub(super) enum TestRunError {
     #[error("{0}; if it is a template, render it first")]
     Yaml(#[from] YamlError),
-    #[error("it is not UTF-8")]
-    Encoding,
+    #[error(transparent)]
+    Encoding(#[from] hyperscale_charset::DecodeError),
     #[error("it has no TestRun, and other objects of k6-operator do not run here")]
     NoTestRun,
     #[error("it has {0} TestRuns; put each into a file of its own")]

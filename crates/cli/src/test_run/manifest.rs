@@ -111,7 +111,7 @@ pub(super) struct Manifest {
 
 impl Manifest {
     pub(super) fn parse(text: &[u8]) -> Result<Self, TestRunError> {
-        let text = hyperscale_charset::decode(text).map_err(|_invalid| TestRunError::Encoding)?;
+        let text = hyperscale_charset::decode(text)?;
         let mut objects = Vec::new();
         for mut document in parse_yaml_documents(&text.text)? {
             match document.get_mut("items") {

@@ -80,7 +80,7 @@ const file = (name, content, encoding) => ({ name, mimeType: "application/octet-
   const boxes = await page.locator("#text, #ink").evaluateAll(all => all.map(it => it.getBoundingClientRect().toJSON()));
   assert.deepEqual(boxes[0], boxes[1]);
   await page.setInputFiles("#file", file("latin.yaml", TEST, "latin1"));
-  await says("#notice", "latin.yaml is not text in UTF-8 or UTF-16");
+  await says("#notice", "latin.yaml is not text in UTF-8");
   await click("Close");
   await page.setInputFiles("#file", file("rows.yaml", "\ufeff" + TEST.replaceAll("\n", "\r\n"), "utf16le"));
   await says("#verdict", "on line 2: cannot read the file users.csv");

@@ -102,11 +102,9 @@ fn a_file_is_refused_with_its_cause_and_a_guessed_encoding_is_reported() {
         stray.contains("error: `users.csv`: line 2 has a quote that is never closed"),
         "{stray}"
     );
-    let guessed = validate(b"user\nzo\xeb\n", &[]);
-    assert!(
-        guessed.contains("warning: `users.csv`") && guessed.contains("`ë` in line 2"),
-        "{guessed}"
-    );
+    let unnamed = validate(b"user\nzo\xeb\n", &[]);
+    assert!(unnamed.contains("error: `users.csv`: line 2 is not valid UTF-8"), "{unnamed}");
+    assert!(unnamed.contains("`encoding: windows-1252`"), "{unnamed}");
     let named = validate(b"user\nzo\xeb\n", &["--set", "data.rows.encoding=windows-1252"]);
     assert!(!named.contains("warning") && !named.contains("error"), "{named}");
     let large = validate(&vec![b'a'; (64 << 20) + 1], &[]);

@@ -111,14 +111,15 @@ fn a_change_of_builtins_stays_with_its_vu() {
 }
 
 #[test]
-fn open_reads_windows_1252() {
+fn open_replaces_invalid_bytes_as_k6_does_and_warns() {
     let world = World::new();
     std::fs::write(world.path("names.txt"), b"Jos\xe9").unwrap();
 
     let ended =
         run(&world, "const name = open('names.txt'); export default () => console.log(name)", &[]);
 
-    assert!(ended.stderr.contains("José"), "{ended}");
+    assert!(ended.stderr.contains("Jos\u{fffd}"), "{ended}");
+    assert!(ended.stderr.contains("line 1 is not valid UTF-8"), "{ended}");
 }
 
 #[test]

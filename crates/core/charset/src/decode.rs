@@ -1,50 +1,34 @@
-//! Decoding of text files. Guessing is opt-in, for callers that can warn the user about it.
+//! Decodes a text file by its byte order mark, else by the encoding that the user has named, else as
+//! UTF-8. Nothing is guessed: a file that is not valid under this rule is an error.
 
 use std::borrow::Cow;
 use std::fmt;
 
-use encoding_rs::{DecoderResult, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
-
-const BYTE_ORDER_MARK: char = '\u{feff}';
-/// DOS programs, such as `copy`, end a file with Ctrl-Z.
-const END_OF_FILE: char = '\u{1a}';
-/// Length of the prefix that is inspected to detect UTF-16 without a byte order mark.
-const SAMPLE_BYTES: usize = 1_024;
-/// Western words have few non-ASCII bytes in a row; Cyrillic and Chinese ones have only those.
-const ACCENTS_IN_A_ROW_MAX: usize = 3;
-
-/// Size of the buffer through which other encodings are converted to UTF-8.
-const CHUNK_BYTES: usize = 16 << 10;
-
 /// A character encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Encoding(Scheme);
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Scheme {
-    Web(&'static encoding_rs::Encoding),
-    Utf32Le,
-    Utf32Be,
-}
+pub struct Encoding(&'static encoding_rs::Encoding);
 
 impl Encoding {
     /// UTF-8.
-    pub const UTF_8: Self = Self(Scheme::Web(UTF_8));
+    pub const UTF_8: Self = Self(encoding_rs::UTF_8);
 
     /// The encoding with a label of the WHATWG standard, such as `windows-1251` or `shift_jis`.
     #[must_use]
     pub fn named(label: &str) -> Option<Self> {
-        let known = encoding_rs::Encoding::for_label_no_replacement(label.as_bytes());
-        known.map(|encoding| Self(Scheme::Web(encoding)))
+        encoding_rs::Encoding::for_label_no_replacement(label.as_bytes()).map(Self)
     }
 
-    /// Text in this encoding, with `?` for each character that it lacks. UTF-16 and UTF-32 give
-    /// UTF-8, as in browsers.
+    /// Whether ASCII text has the same bytes in this encoding.
+    #[must_use]
+    pub fn is_ascii_compatible(self) -> bool {
+        self.0.is_ascii_compatible()
+    }
+
+    /// Text in this encoding, with `?` for each character that it lacks. UTF-16 gives UTF-8, as
+    /// in browsers.
     #[must_use]
     pub fn encode(self, mut text: &str) -> Vec<u8> {
-        let Scheme::Web(encoding) = self.0 else { return text.into() };
-
-        let mut encoder = encoding.new_encoder();
+        let mut encoder = self.0.new_encoder();
         let mut bytes = Vec::new();
         loop {
             // The encoder writes only into spare capacity. The margin lets it make progress even if
@@ -60,43 +44,11 @@ impl Encoding {
             }
         }
     }
-
-    fn from_byte_order_mark(bytes: &[u8]) -> Option<Self> {
-        match bytes {
-            [0xff, 0xfe, 0, 0, ..] => Some(Self(Scheme::Utf32Le)),
-            [0, 0, 0xfe, 0xff, ..] => Some(Self(Scheme::Utf32Be)),
-            _ => encoding_rs::Encoding::for_bom(bytes).map(|(found, _)| Self(Scheme::Web(found))),
-        }
-    }
-
-    /// Detects UTF-16 and UTF-32 by the zero bytes of ASCII characters, which other text never has.
-    /// The file must begin with such a character.
-    fn from_zero_bytes(bytes: &[u8]) -> Self {
-        let units = bytes[..bytes.len().min(SAMPLE_BYTES)].as_chunks::<2>().0;
-        let is_often_zero = |at: usize| {
-            let zeros = units.iter().filter(|unit| unit[at] == 0).count();
-            zeros * 4 > units.len()
-        };
-
-        // ASCII in UTF-16 has a zero in one byte of each pair, and in UTF-32 in both. "Often" is
-        // more than a quarter of the pairs, which leaves room for other characters.
-        Self(match (is_often_zero(0), is_often_zero(1), bytes) {
-            (true, true, [1..=u8::MAX, 0, 0, 0, ..]) => Scheme::Utf32Le,
-            (true, true, [0, 0, 0, 1..=u8::MAX, ..]) => Scheme::Utf32Be,
-            (false, true, [_, 0, ..]) => Scheme::Web(UTF_16LE),
-            (true, false, [0, ..]) => Scheme::Web(UTF_16BE),
-            _ => Scheme::Web(UTF_8),
-        })
-    }
 }
 
 impl fmt::Display for Encoding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self.0 {
-            Scheme::Web(encoding) => encoding.name(),
-            Scheme::Utf32Le => "UTF-32LE",
-            Scheme::Utf32Be => "UTF-32BE",
-        })
+        f.write_str(self.0.name())
     }
 }
 
@@ -107,8 +59,6 @@ pub struct Text<'a> {
     pub text: Cow<'a, str>,
     /// Encoding of the file.
     pub encoding: Encoding,
-    /// Set if the file is not Unicode and only looks like Windows-1252.
-    pub is_guessed: bool,
 }
 
 impl<'a> Text<'a> {
@@ -122,108 +72,69 @@ impl<'a> Text<'a> {
     }
 }
 
-/// Bytes that are not text in the encoding of their file.
+/// Why a file is not text. Each variant has the first such line, from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("line {line} is not valid {encoding}; save the file as UTF-8")]
-pub struct DecodeError {
-    /// The first such line, from 1.
-    pub line: usize,
-    /// The encoding that was expected.
-    pub encoding: Encoding,
+#[expect(missing_docs, reason = "the messages explain the variants")]
+pub enum DecodeError {
+    /// This is the only error that naming another encoding can resolve.
+    #[error("line {line} is not valid {encoding}; save the file as UTF-8")]
+    Invalid { line: usize, encoding: Encoding },
+    #[error(
+        "line {line} is not valid {encoding}, which the file's byte order mark declares; correct \
+         that line, and save the file as UTF-8"
+    )]
+    ContradictsMark { line: usize, encoding: Encoding },
+    #[error(
+        "line {line} has a zero byte, so the file is binary, UTF-32, or UTF-16 without a byte order \
+         mark; save it as text in UTF-8"
+    )]
+    ZeroByte { line: usize },
 }
 
-/// Decodes UTF-8, UTF-16, or UTF-32, with or without a byte order mark.
+/// Decodes UTF-8, unless a byte order mark names UTF-16.
 ///
 /// # Errors
 ///
-/// If the bytes are none of these.
+/// If the bytes are not valid in that encoding, or are not text.
 pub fn decode(bytes: &[u8]) -> Result<Text<'_>, DecodeError> {
-    decode_as(bytes, Encoding::from_zero_bytes(bytes))
-}
-
-/// Like [`decode`], but also reads Windows-1252, in which Excel and Notepad save Western text.
-///
-/// # Errors
-///
-/// If the bytes are damaged Unicode, or look like another legacy encoding.
-pub fn decode_or_guess(bytes: &[u8]) -> Result<Text<'_>, DecodeError> {
-    decode(bytes).or_else(|error| {
-        let is_legacy = error.encoding == Encoding::UTF_8 && is_western(bytes);
-        if !is_legacy {
-            return Err(error);
-        }
-        Ok(Text { is_guessed: true, ..decode_as(bytes, Encoding(Scheme::Web(WINDOWS_1252)))? })
-    })
-}
-
-/// Returns whether bytes look like Windows-1252. They must have no multibyte character of UTF-8,
-/// which would suggest damaged Unicode, no unassigned byte, and no long run of accented letters.
-fn is_western(bytes: &[u8]) -> bool {
-    let is_unassigned = |byte: &u8| matches!(byte, 0 | 0x81 | 0x8d | 0x8f | 0x90 | 0x9d);
-    bytes.utf8_chunks().all(|chunk| chunk.valid().is_ascii())
-        && !bytes.iter().any(is_unassigned)
-        && bytes.split(u8::is_ascii).all(|accents| accents.len() <= ACCENTS_IN_A_ROW_MAX)
+    decode_as(bytes, Encoding::UTF_8)
 }
 
 /// Decodes with this encoding, unless a byte order mark names another.
 ///
 /// # Errors
 ///
-/// If the bytes are not valid in it.
+/// If the bytes are not valid in that encoding, or are not text.
 pub fn decode_as(bytes: &[u8], encoding: Encoding) -> Result<Text<'_>, DecodeError> {
-    let encoding = Encoding::from_byte_order_mark(bytes).unwrap_or(encoding);
-    let decoded = match encoding.0 {
-        Scheme::Web(web) if web == UTF_8 => str::from_utf8(bytes)
-            .map(Cow::Borrowed)
-            .map_err(|error| line_at(bytes, error.valid_up_to())),
-        Scheme::Web(web) => transcode(bytes, web).map(Cow::Owned),
-        Scheme::Utf32Le => decode_utf_32(bytes, u32::from_le_bytes).map(Cow::Owned),
-        Scheme::Utf32Be => decode_utf_32(bytes, u32::from_be_bytes).map(Cow::Owned),
-    };
+    let (text, used, has_errors) = encoding.0.decode(bytes);
+    let encoding = Encoding(used);
 
-    // Remove the marks at both ends without allocating another string.
-    let text = match decoded.map_err(|line| DecodeError { line, encoding })? {
-        Cow::Borrowed(text) => {
-            text.trim_start_matches(BYTE_ORDER_MARK).trim_end_matches(END_OF_FILE).into()
-        }
-        Cow::Owned(mut text) => {
-            text.truncate(text.trim_end_matches(END_OF_FILE).len());
-            text.drain(..text.len() - text.trim_start_matches(BYTE_ORDER_MARK).len());
-            text.into()
-        }
+    // ASCII in UTF-16 or UTF-32 is also valid UTF-8, with zeros between its letters.
+    if let Some(offset) = text.find('\0') {
+        return Err(DecodeError::ZeroByte { line: line_at(text.as_bytes(), offset) });
+    }
+    if !has_errors {
+        return Ok(Text { text, encoding });
+    }
+
+    // A UTF-8 file can contain replacement characters of its own, so its bytes are searched.
+    let line = if encoding == Encoding::UTF_8 {
+        line_at(bytes, encoding_rs::Encoding::utf8_valid_up_to(bytes))
+    } else {
+        line_at(text.as_bytes(), text.find(char::REPLACEMENT_CHARACTER).unwrap_or_default())
     };
-    Ok(Text { text, encoding, is_guessed: false })
+    Err(match encoding_rs::Encoding::for_bom(bytes) {
+        Some(_) => DecodeError::ContradictsMark { line, encoding },
+        None => DecodeError::Invalid { line, encoding },
+    })
 }
 
-/// The text, or the line of the first error. The output grows in chunks instead of reserving the
-/// worst case, which is three times the file's size.
-fn transcode(mut bytes: &[u8], encoding: &'static encoding_rs::Encoding) -> Result<String, usize> {
-    let mut decoder = encoding.new_decoder_without_bom_handling();
-    let mut text = String::new();
-    let mut chunk = "\0".repeat(CHUNK_BYTES);
-    loop {
-        let (result, read, written) =
-            decoder.decode_to_str_without_replacement(bytes, &mut chunk, true);
-        text.push_str(&chunk[..written]);
-        bytes = &bytes[read..];
-        match result {
-            DecoderResult::InputEmpty => return Ok(text),
-            DecoderResult::OutputFull => {}
-            DecoderResult::Malformed(..) => return Err(line_at(text.as_bytes(), text.len())),
-        }
-    }
-}
-
-/// Returns the text, or the line of the first error.
-fn decode_utf_32(bytes: &[u8], code_point_of: fn([u8; 4]) -> u32) -> Result<String, usize> {
-    let mut text = String::new();
-    for unit in bytes.chunks(4) {
-        match unit.try_into().ok().map(code_point_of).and_then(char::from_u32) {
-            Some(character) => text.push(character),
-            None => return Err(line_at(text.as_bytes(), text.len())),
-        }
-    }
-    Ok(text)
+/// Like [`decode`], but replaces invalid bytes with U+FFFD. Use it to search for ASCII
+/// markers, or to match a tool that does the same.
+#[must_use]
+pub fn decode_lossy(bytes: &[u8]) -> Text<'_> {
+    let (text, used, _has_errors) = encoding_rs::UTF_8.decode(bytes);
+    Text { text, encoding: Encoding(used) }
 }
 
 /// The number of the line, from 1, in which a byte offset lies.
@@ -242,57 +153,83 @@ mod tests {
 
     use super::*;
 
-    fn unicode_forms(text: &str) -> [Vec<u8>; 5] {
-        let units = || text.encode_utf16();
-        let points = || text.chars().map(u32::from);
+    fn utf_16(text: &str, to_bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(to_bytes).collect()
+    }
+
+    fn utf_32(text: &str, to_bytes: fn(u32) -> [u8; 4]) -> Vec<u8> {
+        text.chars().map(u32::from).flat_map(to_bytes).collect()
+    }
+
+    fn readable_forms(text: &str) -> [Vec<u8>; 4] {
+        let marked = format!("\u{feff}{text}");
         [
             text.into(),
-            units().flat_map(u16::to_le_bytes).collect(),
-            units().flat_map(u16::to_be_bytes).collect(),
-            points().flat_map(u32::to_le_bytes).collect(),
-            points().flat_map(u32::to_be_bytes).collect(),
+            utf_16(&marked, u16::to_le_bytes),
+            utf_16(&marked, u16::to_be_bytes),
+            marked.into(),
         ]
     }
 
     #[test]
-    fn all_forms_of_unicode_and_all_line_ends_give_one_text() {
+    fn utf_8_and_marked_utf_16_give_one_text_with_any_line_ends() {
         let clean = "user: Zoë\ncity: 東京 🗼\n";
-        for (mark, end) in [("", ""), ("\u{feff}", ""), ("\u{feff}\u{feff}", "\u{1a}")] {
-            for line_end in ["\n", "\r\n", "\r"] {
-                for bytes in unicode_forms(&format!("{mark}{}{end}", clean.replace('\n', line_end)))
-                {
-                    assert_eq!(decode(&bytes).unwrap().with_line_feeds(), clean, "{bytes:?}");
-                }
+
+        for line_end in ["\n", "\r\n", "\r"] {
+            for bytes in readable_forms(&clean.replace('\n', line_end)) {
+                assert_eq!(decode(&bytes).unwrap().with_line_feeds(), clean, "{bytes:?}");
             }
         }
     }
 
     #[test]
-    fn only_western_text_is_guessed() {
-        let guessed = decode_or_guess(b"Gr\xfc\xdfe, 5 \x80").unwrap();
-        assert_eq!((&*guessed.text, guessed.is_guessed), ("Grüße, 5 €", true));
+    fn utf_32_and_unmarked_utf_16_are_refused() {
+        let forms = [
+            utf_16("user", u16::to_le_bytes),
+            utf_16("user", u16::to_be_bytes),
+            utf_32("user", u32::to_le_bytes),
+            utf_32("user", u32::to_be_bytes),
+            utf_32("\u{feff}user", u32::to_le_bytes),
+            utf_32("\u{feff}user", u32::to_be_bytes),
+        ];
 
-        let cyrillic = b"name\r\n\xc8\xe2\xe0\xed";
-        for bytes in [cyrillic.as_slice(), b"Zo\xc3\xab\rZo\xeb", b"\xef\xbb\xbfa\nZo\xeb"] {
-            assert_eq!(decode_or_guess(bytes).unwrap_err().line, 2, "{bytes:?}");
+        for bytes in forms {
+            assert_eq!(decode(&bytes), Err(DecodeError::ZeroByte { line: 1 }), "{bytes:?}");
         }
-        let named = decode_as(cyrillic, Encoding::named("windows-1251").unwrap()).unwrap();
-        assert_eq!(named.text, "name\r\nИван");
+    }
+
+    #[test]
+    fn a_legacy_encoding_is_refused_with_its_first_invalid_line() {
+        let files: [&[u8]; 3] = [b"name\r\nZo\xeb", b"Zo\xc3\xab\rZo\xeb", b"\xef\xbf\xbd\nZo\xeb"];
+
+        for bytes in files {
+            let expected = DecodeError::Invalid { line: 2, encoding: Encoding::UTF_8 };
+            assert_eq!(decode(bytes), Err(expected), "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn a_named_encoding_applies_unless_the_file_has_a_byte_order_mark() {
+        let cyrillic = Encoding::named("windows-1251").unwrap();
+
+        assert_eq!(decode_as(b"\xc8\xe2\xe0\xed", cyrillic).unwrap().text, "Иван");
+        assert_eq!(decode_as("\u{feff}Иван".as_bytes(), cyrillic).unwrap().text, "Иван");
     }
 
     #[test]
     fn a_file_that_was_cut_names_its_line() {
         let error = decode(b"\xff\xfea\0\n\0b").unwrap_err();
 
-        assert_eq!(error.to_string(), "line 2 is not valid UTF-16LE; save the file as UTF-8");
+        let encoding = Encoding::named("utf-16le").unwrap();
+        assert_eq!(error, DecodeError::ContradictsMark { line: 2, encoding });
     }
 
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
 
         #[test]
-        fn marked_text_is_read_back(text in "[^\0\u{1a}\u{feff}]{0,40}") {
-            for bytes in unicode_forms(&format!("\u{feff}{text}")) {
+        fn text_is_read_back(text in "[^\0\u{feff}]{0,40}") {
+            for bytes in readable_forms(&text) {
                 prop_assert_eq!(decode(&bytes).unwrap().text, &*text);
             }
         }
@@ -301,8 +238,10 @@ mod tests {
         fn any_bytes_are_text_or_name_a_line(
             bytes in prop::collection::vec(prop_oneof![Just(0u8), Just(0xff), Just(0xfe), any::<u8>()], 0..24),
         ) {
-            if let Err(error) = decode_or_guess(&bytes) {
-                prop_assert!((1..=bytes.len()).contains(&error.line));
+            use DecodeError::{ContradictsMark, Invalid, ZeroByte};
+
+            if let Err(Invalid { line, .. } | ContradictsMark { line, .. } | ZeroByte { line }) = decode(&bytes) {
+                prop_assert!((1..=bytes.len()).contains(&line));
             }
         }
     }

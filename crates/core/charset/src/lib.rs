@@ -1,8 +1,8 @@
 //! Decodes the text files that users write, and escapes text for other formats.
 //!
-//! [`read`] loads a file, and [`decode()`] turns bytes into a [`Text`] with its [`Encoding`]. They
-//! handle byte order marks, UTF-16 and UTF-32 as PowerShell and spreadsheets save them, and the line
-//! endings of all systems. A [`DecodeError`] names the first invalid line.
+//! [`read`] loads a file, and [`decode()`] turns bytes into a [`Text`] with its [`Encoding`]. A file
+//! is UTF-8 unless its byte order mark, or the caller of [`decode_as`], names another encoding. A
+//! [`DecodeError`] names the first invalid line.
 //!
 //! [`cookie`] has the rules for cookies that scripts and cookie jars share. [`hex`] writes bytes as
 //! hexadecimal digits, [`markup`] escapes text for HTML and XML, and [`dotenv`] parses `.env` files.
@@ -22,5 +22,5 @@ mod file;
 pub mod hex;
 pub mod markup;
 
-pub use decode::{DecodeError, Encoding, Text, decode, decode_as, decode_or_guess, line_at};
+pub use decode::{DecodeError, Encoding, Text, decode, decode_as, decode_lossy, line_at};
 pub use file::{read, read_from};

@@ -3,19 +3,22 @@
 mod detection;
 mod splitter;
 
-use hyperscale_charset::{Text, decode_as, decode_or_guess, line_at};
+use hyperscale_charset::{Encoding, decode_as};
 
 use self::detection::{detect_delimiter, has_padded_header};
 use self::splitter::Splitter;
 pub use self::splitter::split_leniently;
-use crate::{FileKind, Options, ReadError, ReadWarning, Sink, Table, rows};
+use crate::{FileKind, Options, ReadError, Sink, Table, rows};
+
+/// The `copy` command of Windows appends Ctrl-Z to the files that it joins.
+const END_OF_FILE: char = '\u{1a}';
 
 /// Decodes a text file, detects what `options` leave open, and passes its rows to `sink`.
 pub(crate) fn read(bytes: &[u8], options: &Options, sink: Sink<'_>) -> Result<Table, ReadError> {
-    let decoded = decode(bytes, options)?;
-    let mut warnings = Vec::from_iter(ReadWarning::of_encoding(&decoded));
+    let decoded = decode_as(bytes, options.encoding.unwrap_or(Encoding::UTF_8))?;
+    let mut warnings = Vec::new();
 
-    let mut splitter = Splitter::new(&decoded.text);
+    let mut splitter = Splitter::new(decoded.text.trim_end_matches(END_OF_FILE));
     // Excel's files can declare their delimiter in a first line such as `sep=;`.
     let declared = splitter.take_declared_delimiter();
     // `skip` counts from the start of the file, so it includes a line with `sep=`.
@@ -42,18 +45,4 @@ pub(crate) fn read(bytes: &[u8], options: &Options, sink: Sink<'_>) -> Result<Ta
     warnings.append(&mut table.warnings);
     table.warnings = warnings;
     Ok(table)
-}
-
-/// Converts a file to UTF-8, and rejects binary files.
-fn decode<'a>(bytes: &'a [u8], options: &Options) -> Result<Text<'a>, ReadError> {
-    let decoded = match options.encoding {
-        Some(encoding) => decode_as(bytes, encoding),
-        None => decode_or_guess(bytes),
-    };
-    let decoded = decoded.map_err(ReadError::Encoding)?;
-
-    if let Some(offset) = decoded.text.find('\0') {
-        return Err(ReadError::Binary { line: line_at(decoded.text.as_bytes(), offset) });
-    }
-    Ok(decoded)
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use hyperscale_charset::{Encoding, Text, line_at};
+use hyperscale_charset::Encoding;
 
 /// The kind of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -77,11 +77,6 @@ impl fmt::Display for DetectedFormat {
 #[expect(missing_docs, reason = "the messages explain the variants")]
 pub enum ReadWarning {
     #[error(
-        "it is not UTF-8 and was read as Windows-1252, which gives `{letter}` in line {line}; set \
-         `encoding: windows-1252` if that is right, or else the file's encoding"
-    )]
-    Encoding { line: usize, letter: char },
-    #[error(
         "it was read with the delimiter {}, but {} also divides line {line} and those after it; \
          set `delimiter`",
         Delimiter(*.chosen),
@@ -122,18 +117,4 @@ pub enum ReadWarning {
     Title { line: usize },
     #[error("the workbook has several sheets and `{sheet}` was read; set `sheet`")]
     Sheets { sheet: String },
-}
-
-impl ReadWarning {
-    /// The warning for a text whose encoding was guessed.
-    #[must_use]
-    pub fn of_encoding(decoded: &Text<'_>) -> Option<Self> {
-        if !decoded.is_guessed {
-            return None;
-        }
-
-        let text = &decoded.text;
-        let (at, letter) = text.char_indices().find(|(_, letter)| !letter.is_ascii())?;
-        Some(Self::Encoding { line: line_at(text.as_bytes(), at), letter })
-    }
 }

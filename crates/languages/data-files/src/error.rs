@@ -1,6 +1,6 @@
 //! Reasons to refuse a file. In a workbook, a line is a row of the sheet.
 
-use hyperscale_charset::DecodeError;
+use hyperscale_charset::{DecodeError, Encoding};
 
 /// The rows exceed the size limit of the [`Sink`](crate::Sink).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -15,10 +15,13 @@ pub struct TooLarge {
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the messages explain the variants")]
 pub enum ReadError {
-    #[error("{0}, or set `encoding`, such as `encoding: windows-1251`")]
-    Encoding(DecodeError),
-    #[error("line {line} contains a zero byte, so the file is not text; save it as CSV in UTF-8")]
-    Binary { line: usize },
+    #[error(
+        "line {line} is not valid {encoding}; save the file from Excel as \"CSV UTF-8\", or set \
+         `encoding` to its code page, such as `encoding: windows-1252` for Western European text"
+    )]
+    Encoding { line: usize, encoding: Encoding },
+    #[error(transparent)]
+    NotText(DecodeError),
     #[error("it is {0}; save it as `.xlsx` without a password, or as CSV")]
     OtherFormat(&'static str),
     #[error(
@@ -78,4 +81,15 @@ pub enum ReadError {
     Formula { cell: String },
     #[error(transparent)]
     TooLarge(#[from] TooLarge),
+}
+
+impl From<DecodeError> for ReadError {
+    fn from(error: DecodeError) -> Self {
+        match error {
+            DecodeError::Invalid { line, encoding } => Self::Encoding { line, encoding },
+            DecodeError::ContradictsMark { .. } | DecodeError::ZeroByte { .. } => {
+                Self::NotText(error)
+            }
+        }
+    }
 }

@@ -1,5 +1,6 @@
 use std::io::{Cursor, Write as _};
 
+use hyperscale_charset::{DecodeError, Encoding};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
@@ -42,6 +43,7 @@ fn comments_above_a_single_column_are_not_its_header() {
 fn files_as_programs_save_them_give_the_rows_of_the_clean_file() {
     let forms = [
         "user,pw\nann,one\nbob,two",
+        "user,pw\nann,one\nbob,two\n\u{1a}",
         "sep=,\nuser,pw\nann,one\nbob,two\n",
         "\"sep=,\"\nuser,pw\nann,one\nbob,two\n",
         "Test users,\n,\nuser,pw\nann,one\nbob,two\n",
@@ -59,8 +61,9 @@ fn files_as_programs_save_them_give_the_rows_of_the_clean_file() {
     for form in forms {
         for (delimiter, line_end) in [(",", "\n"), (";", "\r\n"), ("\t", "\r"), ("|", "\n")] {
             let file = form.replace(',', delimiter).replace('\n', line_end);
-            let utf_16: Vec<u8> = file.encode_utf16().flat_map(u16::to_le_bytes).collect();
-            for bytes in [file.as_bytes(), format!("\u{feff}{file}").as_bytes(), &utf_16] {
+            let marked = format!("\u{feff}{file}");
+            let utf_16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+            for bytes in [file.as_bytes(), marked.as_bytes(), &utf_16] {
                 let clean = ("user/pw ann/one bob/two".to_owned(), Vec::new());
                 assert_eq!(shown(bytes, &Options::default()), clean, "{file:?}");
             }
@@ -84,8 +87,7 @@ fn values_with_other_delimiters_stay_whole() {
 
 #[test]
 fn a_possible_misreading_gives_a_warning_with_its_line() {
-    let rows: [(&[u8], &str, ReadWarning); 11] = [
-        (b"user\nann\nzo\xeb\n", "user ann zoë", ReadWarning::Encoding { line: 3, letter: 'ë' }),
+    let rows: [(&[u8], &str, ReadWarning); 10] = [
         (b"a,b\n1, x\n", "a/b 1/ x", ReadWarning::Spaces { line: 2 }),
         (
             b"a,b\n1,x\n\xef\xbb\xbfa,b\n2,y\n",
@@ -122,10 +124,21 @@ fn an_ambiguous_file_is_refused_with_its_line() {
         ("a,b\nx,y,z\nu,v,w\n", ReadError::Width { line: 2, found: 3, expected: 2 }),
         ("a,,c\n1,2,3\n4,5,6\n", ReadError::Unnamed { line: 2, column: 2 }),
         ("a,b,a\n1,2,3\n", duplicate),
-        ("user,pw\nann,o\0ne\n", ReadError::Binary { line: 2 }),
+        ("user,pw\nann,o\0ne\n", ReadError::NotText(DecodeError::ZeroByte { line: 2 })),
     ] {
         assert_eq!(table(file.as_bytes(), &Options::default()).unwrap_err(), wanted, "{file:?}");
     }
+}
+
+#[test]
+fn the_plain_csv_of_excel_needs_its_encoding() {
+    let file = b"user;city\r\nann;Bonn\r\nzo\xeb;K\xf6ln\r\n";
+    let western = Options { encoding: Encoding::named("windows-1252"), ..Options::default() };
+
+    let refusal = table(file, &Options::default()).unwrap_err();
+
+    assert_eq!(refusal, ReadError::Encoding { line: 3, encoding: Encoding::UTF_8 });
+    assert_eq!(shown(file, &western), ("user/city ann/Bonn zoë/Köln".to_owned(), Vec::new()));
 }
 
 #[test]

@@ -1,4 +1,7 @@
 //! Parses YAML into JSON values, for API descriptions and Kubernetes manifests.
+//!
+//! The tree is built here because `serde-saphyr` applies YAML's rules for numbers. Those would turn
+//! the example `+4915112345678` into a number without its sign, and `0x1F` into 31.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +49,7 @@ pub enum DocumentError {
 ///
 /// If the file is malformed, or exceeds a limit.
 pub fn parse_json_or_yaml(bytes: &[u8]) -> Result<Value, DocumentError> {
-    let text = hyperscale_charset::decode_or_guess(bytes)?.text;
+    let text = hyperscale_charset::decode(bytes)?.text;
     Ok(if text.trim_start().starts_with('{') {
         serde_json::from_str(&text)?
     } else {
@@ -237,6 +240,26 @@ fn scalar(text: &str, style: ScalarStyle) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_scalar_that_json_would_not_read_as_a_number_keeps_its_text() {
+        for text in ["007", "007.10", "+4915112345678", "0x1F", "01e2", "1e999", "1_000", "no"] {
+            assert_eq!(parse(text).unwrap(), text);
+        }
+    }
+
+    #[test]
+    fn aliases_and_nesting_are_limited() {
+        let mut doubling = format!("a0: &a0 {}\n", "x".repeat(1 << 20));
+        for level in 1..10 {
+            doubling += &format!("a{level}: &a{level} [*a{0}, *a{0}]\n", level - 1);
+        }
+        let nested = "[".repeat(DEPTH_MAX + 1) + &"]".repeat(DEPTH_MAX + 1);
+
+        assert!(matches!(parse(&doubling), Err(YamlError::AliasesTooLarge)));
+        assert!(matches!(parse(&nested), Err(YamlError::TooDeep)));
+        assert!(matches!(parse("&a [*a]"), Err(YamlError::RecursiveAlias)));
+    }
 
     #[test]
     fn own_keys_and_earlier_mappings_win_when_a_list_is_merged() {

@@ -30,6 +30,8 @@ pub struct Accounts<'a> {
 pub(crate) enum AccountsError {
     #[error("{path}: {source}")]
     Unreadable { path: String, source: ReadError },
+    #[error("{path}: line {line} is not valid UTF-8; save the file from Excel as \"CSV UTF-8\"")]
+    NotUtf8 { path: String, line: usize },
     #[error(
         "{path} needs a header row with the columns `user` and `password`, and a row for each VU"
     )]
@@ -104,7 +106,14 @@ fn column_placeholders(
         has_rows = true;
         Ok(())
     })
-    .map_err(|source| AccountsError::Unreadable { path: accounts.path.to_owned(), source })?;
+    .map_err(|source| {
+        let path = accounts.path.to_owned();
+        match source {
+            // The usual advice is to set `encoding`, but there is no test to set it in yet.
+            ReadError::Encoding { line, .. } => AccountsError::NotUtf8 { path, line },
+            source => AccountsError::Unreadable { path, source },
+        }
+    })?;
 
     let user = table.columns.iter().find(|column| suggests_user(column));
     let password = table.columns.iter().find(|column| suggests_password(column));

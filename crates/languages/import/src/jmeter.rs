@@ -51,6 +51,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::data::DataSources;
 use self::match_list::MatchList;
 use self::thread_group::ThreadGroup;
+pub(crate) use self::tree::declared_encoding;
 use self::tree::{Element, XmlError};
 use crate::model::Test;
 use crate::step::Step;

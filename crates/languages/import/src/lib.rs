@@ -189,7 +189,7 @@ pub fn import(bytes: &[u8], options: &Options<'_>) -> Result<Imported, ImportErr
 /// Decodes an input, and lets the reader for its format build the model.
 fn read_input<'a>(bytes: &[u8], options: &'a Options<'a>) -> Result<Test<'a>, ImportErrorKind> {
     let bytes = compression::unpack(bytes, INPUT_BYTES_MAX)?;
-    let decoded = hyperscale_charset::decode_or_guess(&bytes)?;
+    let decoded = hyperscale_charset::decode_as(&bytes, jmeter::declared_encoding(&bytes))?;
     let text = with_line_feeds(&decoded.text);
 
     let format = detection::format_of(&text)?;

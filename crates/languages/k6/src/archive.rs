@@ -98,7 +98,7 @@ impl Unpacked {
     pub(crate) fn fetch(&self, url: &str) -> Result<String, FetchError> {
         let found = self.remote.get(&name_of_url(url));
         let found = found.ok_or_else(|| FetchError::NotInArchive { url: url.to_owned() })?;
-        Ok(String::from_utf8_lossy(found).into_owned())
+        Ok(hyperscale_charset::decode_lossy(found).text.into_owned())
     }
 }
 

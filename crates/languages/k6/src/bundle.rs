@@ -226,10 +226,9 @@ impl Bundler<'_> {
             (Location::File(_), Some(text)) if name == self.output.bundle.entry => {
                 Ok(text.to_owned())
             }
-            (Location::File(path), _) => match self.files.read(path) {
-                Ok(bytes) => Ok(decode_source(&bytes)),
-                Err(cause) => Err(BundleError::Read { module: name.to_owned(), cause }),
-            },
+            (Location::File(path), _) => (self.files.read(path))
+                .and_then(|bytes| hyperscale_charset::read_from(bytes.as_slice()))
+                .map_err(|cause| BundleError::Read { module: name.to_owned(), cause }),
         }
     }
 
@@ -340,12 +339,4 @@ fn relative_path(root: &Path, path: &Path) -> String {
     let parents = root.components().skip(common).map(|_| Component::ParentDir);
     let relative: PathBuf = parents.chain(path.components().skip(common)).collect();
     with_slashes(&relative)
-}
-
-/// Decodes a module. As in k6, invalid bytes, for example in a comment, are tolerated.
-fn decode_source(bytes: &[u8]) -> String {
-    match hyperscale_charset::decode_or_guess(bytes) {
-        Ok(text) => text.with_line_feeds().into_owned(),
-        Err(_not_unicode) => String::from_utf8_lossy(bytes).into_owned(),
-    }
 }

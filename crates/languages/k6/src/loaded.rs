@@ -286,10 +286,10 @@ impl Input {
 
         // A pipe that has a path, such as /dev/stdin, cannot be read again either.
         let is_pipe = is_piped || !files.is_file(path);
-        let piped_text = is_pipe.then(|| match hyperscale_charset::decode(&bytes) {
-            Ok(decoded) => decoded.text.into_owned(),
-            Err(_not_unicode) => String::from_utf8_lossy(&bytes).into_owned(),
-        });
+        let piped_text = is_pipe
+            .then(|| hyperscale_charset::read_from(bytes.as_slice()))
+            .transpose()
+            .map_err(|cause| SourceError::Read { path: path.to_owned(), cause })?;
         Ok(Self { entry: path.to_owned(), piped_text, archive: None })
     }
 

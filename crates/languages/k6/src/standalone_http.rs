@@ -93,7 +93,7 @@ pub fn fetch(url: &str) -> Result<String, FetchError> {
     let url = url.to_owned();
     match send_on_thread(&request, false) {
         Ok(Received { status: 200..300, body, .. }) => {
-            Ok(String::from_utf8_lossy(&body).into_owned())
+            Ok(hyperscale_charset::decode_lossy(&body).text.into_owned())
         }
         Ok(Received { status, .. }) => Err(FetchError::Status { url, status }),
         Err(cause) => Err(FetchError::NoResponse { url, cause }),

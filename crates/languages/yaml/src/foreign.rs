@@ -52,7 +52,7 @@ const SIGNATURES: [Signature; 12] = [
 
 /// Returns what a file is, such as "a Helm template", or `None` if it may be a test.
 pub(crate) fn foreign_kind(bytes: &[u8]) -> Option<&'static str> {
-    let decoded = hyperscale_charset::decode_or_guess(bytes).ok()?;
+    let decoded = hyperscale_charset::decode(bytes).ok()?;
     let text: &str = &decoded.text;
     let keys = FileKeys::of(text);
     if keys.claim_a_test() {

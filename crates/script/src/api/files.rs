@@ -12,7 +12,6 @@ use crate::values::{new_string, to_bytes, utf8_lossy};
 
 /// The module name with which built-in code opens a file. The path is then relative to the script.
 const NO_MODULE: &str = "";
-const BYTE_ORDER_MARK: char = '\u{feff}';
 
 pub(super) fn register(host: &HostObject<'_, '_>) -> Result<()> {
     host.add("library", library::compile)?;
@@ -100,9 +99,10 @@ pub(crate) fn open(
         return Ok(ArrayBuffer::new(ctx, bytes)?.into_value());
     }
 
-    let text = match hyperscale_charset::decode_or_guess(&bytes) {
-        Ok(decoded) => decoded.text,
-        Err(_not_unicode) => String::from_utf8_lossy(&bytes),
-    };
-    new_string(ctx, text.trim_start_matches(BYTE_ORDER_MARK))
+    // k6 does not refuse invalid bytes: it replaces them with U+FFFD.
+    let decoded = hyperscale_charset::decode(&bytes).unwrap_or_else(|error| {
+        state.host.warn(&format!("open({path:?}): {error}, or pass \"b\" to read its bytes"));
+        hyperscale_charset::decode_lossy(&bytes)
+    });
+    new_string(ctx, &decoded.text)
 }

@@ -138,7 +138,7 @@ fn a_bad_file_is_reported_before_any_load() {
         (b"<?xml version=\"1.0\"?>".into(), "HTML or XML"),
         (b"at_ms,step\n0,pay\n".into(), "text or CSV"),
         (b"\x1f\x8b\x08".into(), "compressed"),
-        (b"{\"name\": \"gr\xf6\xdfe\"}".into(), "neither UTF-8 nor UTF-16"),
+        (b"{\"name\": \"gr\xf6\xdfe\"}".into(), "line 1 is not valid UTF-8"),
         (br#"{"root_group": {}, "metrics": {}}"#.into(), "format of k6"),
         (good.as_bytes()[..100].into(), "cut off"),
         (good.repeat(2).into(), "several JSON documents"),
@@ -180,7 +180,6 @@ fn files_are_read_however_they_were_saved() {
         marked.clone().into_bytes(),
         marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-        clean.encode_utf16().flat_map(u16::to_le_bytes).collect(),
     ] {
         assert_eq!(compared(&bytes, "").stdout, expected.stdout);
     }

@@ -35,9 +35,8 @@ pub(super) fn compile_url(source: &str, args: &LoadArgs) -> Result<Compiled, Fai
 
 /// Whether a file is meant as a list of URLs, even if some of its lines are invalid.
 pub(super) fn is_url_list(source: &str, file: &TestFile) -> bool {
-    let text = hyperscale_charset::decode_or_guess(&file.text).map(|text| text.with_line_feeds());
     // The text may have been cut off within a character.
-    let text = text.unwrap_or_else(|_| String::from_utf8_lossy(&file.text));
+    let text = hyperscale_charset::decode_lossy(&file.text).with_line_feeds();
     UrlList::recognizes(&text)
         || (source.ends_with(".txt") && !text.contains(": ") && !text.contains('{'))
 }
@@ -55,7 +54,7 @@ pub(super) fn compile_url_list(
     }
     let invalid = |error: &dyn std::error::Error| Failure::caused(Exit::Invalid, source, error);
     let bytes = file.read_whole(source, DATA_BYTES_MAX)?;
-    let text = hyperscale_charset::decode_or_guess(&bytes).map_err(|error| invalid(&error))?;
+    let text = hyperscale_charset::decode(&bytes).map_err(|error| invalid(&error))?;
     let mut list = UrlList::parse(&text.with_line_feeds()).map_err(|error| invalid(&error))?;
 
     let mut step = json!({ "name": "${urls.name}", "http": { "method": "${urls.method}", "url": "${urls.url}" } });

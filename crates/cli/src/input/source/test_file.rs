@@ -19,10 +19,10 @@ pub(super) const AUTH_VARIABLE: &str = "BASIC_AUTH";
 /// Whether a file has an object of k6-operator, and is not a test that merely sends one. This must
 /// not depend on valid YAML, so that a template gets the error of a manifest.
 pub(crate) fn is_test_run(text: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(text);
+    let text = hyperscale_charset::decode_lossy(text).with_line_feeds();
     let has_line = |start: &str| {
         text.lines().any(|line| {
-            let line = line.trim_start_matches([' ', '-', '{', '\u{feff}']);
+            let line = line.trim_start_matches([' ', '-', '{']);
             line.replace(['"', '\'', ' '], "").starts_with(start)
         })
     };

@@ -67,8 +67,7 @@ impl TlsFile {
         }
 
         // The comments between the sections can be in any legacy encoding.
-        let text = hyperscale_charset::decode(bytes)
-            .map_or_else(|_not_unicode| String::from_utf8_lossy(bytes), |decoded| decoded.text);
+        let text = hyperscale_charset::decode_lossy(bytes).text;
         let sections = pem::sections(&text)?;
         for section in &sections {
             file.add_section(section, password)?;

@@ -29,7 +29,7 @@ pub(super) enum DataError {
 
     #[error("the data file `{file}` is not beside the plan, which does not name its columns")]
     MissingFile { file: String },
-    #[error("cannot read `{file}`: {source}")]
+    #[error("cannot read `{file}`: {source}, or set the data set's file encoding in JMeter")]
     Decode { file: String, source: DecodeError },
     #[error("cannot read `{file}`: {source}")]
     Parse { file: String, source: ReadError },

@@ -1,6 +1,6 @@
 //! Include Controllers, which run the Test Fragment of another file.
 
-use hyperscale_charset::{DecodeError, decode_or_guess};
+use hyperscale_charset::{DecodeError, decode_as};
 
 use super::tree::{self, Element, XmlError};
 use crate::model::Test;
@@ -47,7 +47,8 @@ fn read_fragment(path: &str, test: &Test<'_>, depth: usize) -> Result<Vec<Elemen
         return Err(IncludeError::TooDeep);
     }
 
-    let plans = tree::parse(&decode_or_guess(&bytes)?.text)?;
+    let decoded = decode_as(&bytes, tree::declared_encoding(&bytes))?;
+    let plans = tree::parse(&decoded.text)?;
     let mut elements = plans.into_iter().flat_map(|plan| plan.children);
     let fragment = elements.find(|element| element.kind() == "TestFragmentController");
     Ok(fragment.map(|fragment| fragment.children).unwrap_or_default())

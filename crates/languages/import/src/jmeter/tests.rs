@@ -30,10 +30,10 @@ fn http_sampler(path: &str) -> String {
 /// Imports a plan with one thread group. Any file that the plan names has the content `file`.
 fn import_group(children: &[String], file: Option<&[u8]>) -> Imported {
     let group = element("ThreadGroup", &[("ThreadGroup.num_threads", "1")], children);
-    import_plan(&plan(group), file)
+    import_plan(plan(group), file)
 }
 
-fn import_plan(plan: &str, file: Option<&[u8]>) -> Imported {
+fn import_plan(plan: impl AsRef<[u8]>, file: Option<&[u8]>) -> Imported {
     let options = Options {
         name: "test",
         target: None,
@@ -49,13 +49,43 @@ fn import_plan(plan: &str, file: Option<&[u8]>) -> Imported {
         sessions: &[],
         read_file: &|_| file.map(<[u8]>::to_vec),
     };
-    import(plan.as_bytes(), &options).unwrap()
+    import(plan.as_ref(), &options).unwrap()
 }
 
 #[track_caller]
 fn assert_difference(imported: &Imported, expected: &str) {
     let differences = imported.report.differences().join("\n");
     assert!(differences.contains(expected), "`{expected}` is missing from:\n{differences}");
+}
+
+#[test]
+fn a_plan_is_read_in_the_encoding_that_it_declares() {
+    let group = element("ThreadGroup", &[("ThreadGroup.num_threads", "1")], &[http_sampler("/")]);
+    let plan = plan(group).replace("testname='HTTPSamplerProxy'", "testname='Köln'");
+
+    for (declared, actual) in [("ISO-8859-1", "latin1"), ("UTF-16", "utf-8")] {
+        let text = format!("<?xml version='1.0' encoding='{declared}'?>{plan}");
+        let bytes = hyperscale_charset::Encoding::named(actual).unwrap().encode(&text);
+
+        let imported = import_plan(bytes, None);
+
+        assert!(imported.text.contains("Köln"), "{}", imported.text);
+    }
+}
+
+#[test]
+fn a_data_file_that_is_not_utf_8_needs_its_file_encoding() {
+    let import_with = |encoding| {
+        let properties = [("filename", "users.csv"), ("fileEncoding", encoding)];
+        let children = [element("CSVDataSet", &properties, &[]), http_sampler("/${user}")];
+        import_group(&children, Some(b"user\nzo\xeb\n"))
+    };
+
+    let unnamed = import_with("");
+    let named = import_with("Cp1252");
+
+    assert_difference(&unnamed, "cannot read `users.csv`: line 2 is not valid UTF-8");
+    assert!(format!("{named:?}").contains("zoë"), "{named:?}");
 }
 
 #[test]

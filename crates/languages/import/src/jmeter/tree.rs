@@ -7,6 +7,7 @@ mod xml;
 
 use std::cell::Cell;
 
+pub(crate) use self::xml::declared_encoding;
 pub(super) use self::xml::{XmlError, parse};
 
 /// An XML element: an element of the plan, such as a sampler, or one of its properties.

@@ -24,15 +24,12 @@ const PARAMETERS: &str = "__vite_ssr_import__, __vite_ssr_exports__, __vite_ssr_
 /// Larger modules are assumed to be libraries, and are sent without a source map.
 const SOURCE_MAP_BYTES_MAX: usize = 200 << 10;
 
-const BYTE_ORDER_MARK: char = '\u{feff}';
-
 /// Compiles and analyzes one file. The caller resolves the imports that the analysis lists.
 pub(super) fn compile_module(
     name: &str,
     path: &Path,
     source: &str,
 ) -> Result<(Module, ModuleAnalysis), BundleError> {
-    let source = source.trim_start_matches(BYTE_ORDER_MARK);
     if path.extension().is_some_and(|extension| extension == "json") {
         return Ok((compile_json(name, source)?, ModuleAnalysis::default()));
     }

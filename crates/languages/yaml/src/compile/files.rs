@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use hyperscale_charset::Encoding;
+use hyperscale_charset::DecodeError;
 use hyperscale_model::BlobHash;
 use hyperscale_plan::limits::DATA_BYTES_MAX;
 use hyperscale_plan::units::shorten;
@@ -93,14 +93,13 @@ pub(super) fn decode_source<'t>(
         collector.push(Draft::error(Span::default(), message).without_position().link("limits"));
         return Cow::default();
     }
-    // `decode` detects UTF-8, UTF-16, and UTF-32. Its error names the encoding that it has tried.
     let error = match hyperscale_charset::decode(bytes) {
         Ok(text) => return text.with_line_feeds(),
         Err(error) => error,
     };
 
     let draft = match str::from_utf8(bytes) {
-        Err(invalid) if error.encoding == Encoding::UTF_8 => {
+        Err(invalid) if matches!(error, DecodeError::Invalid { .. }) => {
             // In the returned text, the invalid bytes become U+FFFD, which takes three bytes.
             let start = u32::try_from(invalid.valid_up_to()).unwrap_or(u32::MAX);
             let span = Span { source, start, end: start.saturating_add(3) };

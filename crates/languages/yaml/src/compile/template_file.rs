@@ -158,8 +158,8 @@ impl Compiler<'_> {
         // A path in an included file is relative to that file. Messages show it relative to the
         // test.
         let path = self.path_in_test(node, &written);
-        let decoded = hyperscale_charset::decode(&bytes)
-            .map_err(|error| cannot_read(node, &path, error).note("save the template as UTF-8"));
+        let decoded =
+            hyperscale_charset::decode(&bytes).map_err(|error| cannot_read(node, &path, error));
         let file = TemplateFile { path, text: self.ok_or_report(decoded)?.text.into_owned() };
 
         if let Some(encoding) = file.other_encoding()
@@ -238,12 +238,11 @@ impl Compiler<'_> {
             return;
         }
 
-        // A file that cannot be decoded, or that contains a NUL, is binary.
-        let Ok(decoded) = hyperscale_charset::decode_or_guess(bytes) else { return };
-        let text: &str = &decoded.text;
+        let text: &str = &hyperscale_charset::decode_lossy(bytes).text;
         // Only a placeholder that would have a value here counts, so a shell script's `${1}` does
         // not.
         let Some(at) = find_placeholder(text, &self.names()) else { return };
+        // A file that contains a NUL is binary.
         if text.contains('\0') {
             return;
         }

@@ -55,7 +55,7 @@ pub(super) static DATA: Section = Section {
             "encoding",
             Text,
             "detected",
-            "Sets the character encoding of the file. Unicode and Windows-1252 are detected automatically",
+            "Sets the character encoding of a file that has no byte order mark. The default is UTF-8",
         ),
         key("json", File, "", "Reads the rows from a JSON file"),
         key("at", Text, "$", "Gives the JSONPath of the rows within the JSON file"),

@@ -1,6 +1,6 @@
 //! Reads the file of a CSV Data Set as JMeter does.
 
-use hyperscale_charset::{Encoding, decode_as, decode_or_guess};
+use hyperscale_charset::{Encoding, decode_as};
 use hyperscale_data_files::split_leniently;
 
 use super::DataError;
@@ -23,8 +23,7 @@ struct FileFormat {
     delimiter: String,
     /// Empty if the first line of the file has the names.
     variables: Vec<String>,
-    /// `None` if the encoding must be guessed.
-    encoding: Option<Encoding>,
+    encoding: Encoding,
     allows_quotes: bool,
     has_header: bool,
 }
@@ -74,9 +73,11 @@ impl Reader<'_, '_, '_> {
         let names = names.split(',').filter(|name| !name.is_empty());
         let variables: Vec<String> = names.map(|name| name.trim().to_owned()).collect();
 
+        let encoding = Encoding::named(&self.constant_property(data_set, "fileEncoding")?);
+
         Ok(FileFormat {
             delimiter,
-            encoding: Encoding::named(&self.constant_property(data_set, "fileEncoding")?),
+            encoding: encoding.unwrap_or(Encoding::UTF_8),
             allows_quotes: data_set.is_true("quotedData"),
             has_header: data_set.is_true("ignoreFirstLine") || variables.is_empty(),
             variables,
@@ -87,11 +88,7 @@ impl Reader<'_, '_, '_> {
 impl FileFormat {
     /// Splits the bytes of a file into cells. `file` is its name, for errors.
     fn parse(&self, file: &str, bytes: &[u8]) -> Result<Table, DataError> {
-        let decoded = match self.encoding {
-            Some(encoding) => decode_as(bytes, encoding),
-            None => decode_or_guess(bytes),
-        };
-        let text = decoded
+        let text = decode_as(bytes, self.encoding)
             .map_err(|source| DataError::Decode { file: file.to_owned(), source })?
             .with_line_feeds();
 

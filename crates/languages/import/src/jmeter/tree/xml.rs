@@ -10,6 +10,7 @@
 //! </hashTree>
 //! ```
 
+use hyperscale_charset::Encoding;
 use quick_xml::escape::{self, EscapeError};
 use quick_xml::events::attributes::AttrError;
 use quick_xml::events::{BytesStart, Event};
@@ -38,6 +39,20 @@ enum XmlErrorKind {
     TooDeep,
     #[error("it is cut off")]
     Truncated,
+}
+
+/// Returns the encoding that a file's XML declaration names. Any other file is UTF-8.
+pub(crate) fn declared_encoding(bytes: &[u8]) -> Encoding {
+    if bytes.starts_with(b"<?xml")
+        && let Ok(Event::Decl(declaration)) = quick_xml::Reader::from_reader(bytes).read_event()
+        && let Some(Ok(label)) = declaration.encoding()
+        && let Some(encoding) = Encoding::named(&label)
+        // A file that was converted from UTF-16 often keeps its old declaration.
+        && encoding.is_ascii_compatible()
+    {
+        return encoding;
+    }
+    Encoding::UTF_8
 }
 
 /// Returns the elements at the top of a file, such as the `TestPlan`.

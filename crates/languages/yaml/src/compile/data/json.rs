@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use hyperscale_charset::{Encoding, decode_as, decode_or_guess};
-use hyperscale_data_files::{ReadError, ReadWarning, TooLarge};
+use hyperscale_charset::{DecodeError, Encoding, decode_as};
+use hyperscale_data_files::TooLarge;
 use hyperscale_expr::{EvalError, JsonError, JsonIndex, JsonPath};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -94,18 +94,17 @@ impl<'n> Compiler<'n> {
     }
 
     pub(super) fn decoded_text<'b>(
-        &mut self,
+        &self,
         bytes: &'b [u8],
         file: DataFile<'_, 'n>,
     ) -> Result<(Cow<'b, str>, Encoding), Draft> {
-        let text = match self.encoding(file.fields)? {
-            Some(encoding) => decode_as(bytes, encoding),
-            None => decode_or_guess(bytes),
-        };
-        let text = text.map_err(|error| file.error(ReadError::Encoding(error)))?;
-        ReadWarning::of_encoding(&text)
-            .iter()
-            .for_each(|doubt| self.collector.push(file.warning(doubt)));
+        let named = self.encoding(file.fields)?.unwrap_or(Encoding::UTF_8);
+        let text = decode_as(bytes, named).map_err(|error| match error {
+            DecodeError::Invalid { .. } => file.error(format!(
+                "{error}, or set `encoding` to its code page, such as `encoding: windows-1252`"
+            )),
+            DecodeError::ContradictsMark { .. } | DecodeError::ZeroByte { .. } => file.error(error),
+        })?;
 
         let encoding = text.encoding;
         // Avoid copying a large file only to normalize `\r\n`.

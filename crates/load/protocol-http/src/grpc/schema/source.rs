@@ -57,7 +57,7 @@ impl ProtoSource {
     pub(super) fn decode(path: &str, bytes: &[u8]) -> Result<Self, SchemaError> {
         // The plan may come from Windows, but imports always have slashes.
         let path = path.replace('\\', "/");
-        match hyperscale_charset::decode_or_guess(bytes) {
+        match hyperscale_charset::decode(bytes) {
             Ok(text) => Ok(Self { path, text: text.with_line_feeds().into_owned() }),
             Err(cause) => Err(SchemaError::InvalidEncoding { path, cause }),
         }
