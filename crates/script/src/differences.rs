@@ -52,7 +52,7 @@ differences! {
     CookieDate: "an ISO date in a cookie's `expires`", "throws an exception", "sets the cookie";
     ViewAsFile: "`http.file()` with a typed array", "throws an exception", "sends the file";
     UndefinedFileType: "`http.file()` with `undefined` as the content type", "sends an empty content type", "sends `application/octet-stream`";
-    Charset: "a body in Latin-1, or with a byte order mark", "reads the body as UTF-8", "decodes the body with its own encoding";
+    Charset: "a body with a `charset` such as Latin-1, or with a byte order mark", "reads the body as UTF-8", "decodes the body with its own encoding";
     ConnectionHeader: "the response header `Connection: close`", "hides the header", "shows the header";
     EmptyJsonPath: "`res.json('')` or `res.json(undefined)`", "returns `undefined`", "returns the whole document";
     BrowserSelector: "a selector such as `[id=7]`, `:first`, `:is()`, or `:has(> a)`", "finds nothing", "finds the elements";
