@@ -85,7 +85,7 @@ fn a_data_file_that_is_not_utf_8_needs_its_file_encoding() {
     let named = import_with("Cp1252");
 
     assert_difference(&unnamed, "cannot read `users.csv`: line 2 is not valid UTF-8");
-    assert!(format!("{named:?}").contains("zoë"), "{named:?}");
+    assert_eq!(named.files["test.files/1-users.csv"], "user\nzoë\n".as_bytes());
 }
 
 #[test]
