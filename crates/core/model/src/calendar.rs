@@ -1,125 +1,61 @@
-//! UTC timestamps as text, in the proleptic Gregorian calendar (Hinnant's `civil_from_days`).
+//! Writes times as dates, and reads dates as times. A *time* is a number of milliseconds since 1970.
+//!
+//! Formats have the directives of `strftime` that the manual shows, and `%L` for milliseconds.
+//! Jiff's timestamps end before 9999-12-31, which many systems use for "never", so the conversions
+//! go through its civil types.
 
+use std::borrow::Cow;
 use std::fmt::Write as _;
+use std::ops::{Range, RangeInclusive};
 
-/// The list starts with the weekday of 1970-01-01.
-const DAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
-const MONTHS: [&str; 12] =
-    ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
+use jiff::civil::DateTime;
+use jiff::fmt::strtime::BrokenDownTime;
+use jiff::fmt::temporal::DateTimeParser;
+use jiff::{SignedDuration, Timestamp};
 
-const DAY_MILLIS: i64 = 86_400_000;
-/// The first instant of the year 1.
-const MILLIS_MIN: i64 = -62_135_596_800_000;
-/// The last instant of the year 9999.
-const MILLIS_MAX: i64 = 253_402_300_799_999;
-/// The calendar repeats after an *era* of 400 years, which has this many days.
-const ERA_DAYS: i64 = 146_097;
-/// Days from 0000-03-01, when era 0 begins, to 1970-01-01.
-const DAYS_BEFORE_EPOCH: i64 = 719_468;
+/// The times of the years 1 to 9999.
+pub const TIMES: RangeInclusive<i64> = -62_135_596_800_000..=253_402_300_799_999;
 
-/// A calendar date, whose month and day count from 1.
-///
-/// The conversions let each year begin in March, which puts the leap day at its end. The lengths
-/// of the months then follow a pattern of 153 days in five months.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Date {
-    year: i64,
-    month: i64,
-    day: i64,
-}
+const INPUT_DIRECTIVES: &[u8] = b"YmdHMSLabFT";
+const OUTPUT_DIRECTIVES: &[u8] = b"YmdHMSLsjabFT%";
+/// The output directives that Jiff writes. It lacks `%L`, and its `%s` needs a timestamp.
+const JIFF_DIRECTIVES: &[u8] = b"YmdHMSjabFT%";
 
-impl Date {
-    /// Returns the date that is `days` days after 1970-01-01.
-    fn from_days(days: i64) -> Self {
-        let shifted = days + DAYS_BEFORE_EPOCH;
-        let era = shifted.div_euclid(ERA_DAYS);
-        let day_of_era = shifted.rem_euclid(ERA_DAYS);
+const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 
-        // Every 4th year has a leap day, except every 100th, but including the 400th.
-        let leap_days = day_of_era / 1_460 - day_of_era / 36_524 + day_of_era / 146_096;
-        let year_of_era = (day_of_era - leap_days) / 365;
-        let day_of_year = day_of_era - days_before_year(year_of_era);
-
-        let months_since_march = (5 * day_of_year + 2) / 153;
-        let day = day_of_year - days_before_month(months_since_march) + 1;
-        let month =
-            if months_since_march < 10 { months_since_march + 3 } else { months_since_march - 9 };
-        Self { year: year_of_era + era * 400 + i64::from(month <= 2), month, day }
-    }
-
-    /// The inverse of [`Self::from_days`].
-    fn to_days(self) -> i64 {
-        let year = if self.month <= 2 { self.year - 1 } else { self.year };
-        let months_since_march = if self.month > 2 { self.month - 3 } else { self.month + 9 };
-
-        let day_of_year = days_before_month(months_since_march) + self.day - 1;
-        let day_of_era = days_before_year(year.rem_euclid(400)) + day_of_year;
-        year.div_euclid(400) * ERA_DAYS + day_of_era - DAYS_BEFORE_EPOCH
-    }
-}
-
-const fn days_before_year(year_of_era: i64) -> i64 {
-    365 * year_of_era + year_of_era / 4 - year_of_era / 100
-}
-
-const fn days_before_month(months_since_march: i64) -> i64 {
-    (153 * months_since_march + 2) / 5
-}
-
-/// Formats Unix milliseconds with a `strftime`-like format. Unknown directives stay as they are.
+/// Formats a time in UTC, after clamping it to [`TIMES`]. Unknown directives stay as they are.
 pub fn format(millis: i64, format: &str) -> String {
-    let millis = millis.clamp(MILLIS_MIN, MILLIS_MAX);
-    let days = millis.div_euclid(DAY_MILLIS);
-    let Date { year, month, day } = Date::from_days(days);
+    let millis = millis.clamp(*TIMES.start(), *TIMES.end());
+    let fields = BrokenDownTime::from(EPOCH.saturating_add(SignedDuration::from_millis(millis)));
 
-    let millis_of_day = millis.rem_euclid(DAY_MILLIS);
-    let hour = millis_of_day / 3_600_000;
-    let minute = millis_of_day / 60_000 % 60;
-    let second = millis_of_day / 1_000 % 60;
-
+    // No write can fail, because the output is a `String`, and all fields are set.
     let mut out = String::with_capacity(format.len() + 16);
-    let mut chars = format.chars();
-    while let Some(c) = chars.next() {
-        if c != '%' {
-            out.push(c);
-            continue;
+    let mut rest = format;
+    while let Some(directive) = find_directive_outside(rest, JIFF_DIRECTIVES) {
+        fields.format(&rest[..directive.start], &mut out).unwrap_or_default();
+        match &rest[directive.clone()] {
+            "%L" => write!(out, "{:03}", millis.rem_euclid(1_000)).unwrap_or_default(),
+            "%s" => write!(out, "{}", millis.div_euclid(1_000)).unwrap_or_default(),
+            unknown => out.push_str(unknown),
         }
-
-        let written = match chars.next() {
-            Some('Y') => write!(out, "{year:04}"),
-            Some('m') => write!(out, "{month:02}"),
-            Some('d') => write!(out, "{day:02}"),
-            Some('H') => write!(out, "{hour:02}"),
-            Some('M') => write!(out, "{minute:02}"),
-            Some('S') => write!(out, "{second:02}"),
-            Some('L') => write!(out, "{:03}", millis_of_day % 1_000),
-            Some('s') => write!(out, "{}", millis.div_euclid(1_000)),
-            Some('j') => write!(out, "{:03}", days - Date { year, month: 1, day: 1 }.to_days() + 1),
-            Some('a') => write!(out, "{}", name_at(&DAYS, days.rem_euclid(7))),
-            Some('b') => write!(out, "{}", name_at(&MONTHS, month - 1)),
-            Some('F') => write!(out, "{year:04}-{month:02}-{day:02}"),
-            Some('T') => write!(out, "{hour:02}:{minute:02}:{second:02}"),
-            Some('%') => write!(out, "%"),
-            Some(other) => write!(out, "%{other}"),
-            None => write!(out, "%"),
-        };
-        // Writing to a `String` cannot fail.
-        written.unwrap_or_default();
+        rest = &rest[directive.end..];
     }
+    fields.format(rest, &mut out).unwrap_or_default();
     out
-}
-
-fn name_at(names: &[&'static str], at: i64) -> &'static str {
-    usize::try_from(at).ok().and_then(|at| names.get(at).copied()).unwrap_or_default()
 }
 
 /// The first directive that [`format()`] does not support; a space for a trailing `%`.
 pub fn unknown_directive(format: &str) -> Option<char> {
-    let mut chars = format.chars();
-    while chars.any(|c| c == '%') {
-        match chars.next() {
-            Some(c) if "YmdHMSLsjabFT%".contains(c) => {}
-            other => return Some(other.unwrap_or(' ')),
+    let directive = find_directive_outside(format, OUTPUT_DIRECTIVES)?;
+    Some(format[directive].chars().nth(1).unwrap_or(' '))
+}
+
+/// Finds the first directive, with its `%`, whose letter is not among the `known` ones.
+fn find_directive_outside(format: &str, known: &[u8]) -> Option<Range<usize>> {
+    let mut bytes = format.bytes().enumerate();
+    while let Some((start, _)) = bytes.find(|(_, byte)| *byte == b'%') {
+        if !bytes.next().is_some_and(|(_, letter)| known.contains(&letter)) {
+            return Some(start..format.ceil_char_boundary(start + 2));
         }
     }
     None
@@ -127,66 +63,123 @@ pub fn unknown_directive(format: &str) -> Option<char> {
 
 /// Milliseconds since the epoch of an RFC 3339 instant such as `2026-05-01T12:00:00Z`.
 pub fn parse_instant(text: &str) -> Option<u64> {
-    let (date, rest) = text.split_at_checked("YYYY-MM-DD".len())?;
-    let (time, rest) = rest.strip_prefix(['T', 't', ' '])?.split_at_checked("hh:mm:ss".len())?;
-    let zone_start = rest.find(|c: char| c != '.' && !c.is_ascii_digit())?;
-    let (fraction, zone) = rest.split_at(zone_start);
-
-    // The fraction of a second is padded or truncated to three digits.
-    let millis = match fraction {
-        "" => 0,
-        _ => format!("{:0<3}", fraction.strip_prefix('.')?).get(..3)?.parse::<i64>().ok()?,
-    };
-
-    let local_seconds = parse_date(date)? * 86_400 + parse_time_of_day(time)?;
-    let seconds = local_seconds - parse_zone_minutes(zone)? * 60;
-    u64::try_from(seconds * 1_000 + millis).ok()
+    let instant: Timestamp = text.parse().ok()?;
+    u64::try_from(instant.as_millisecond()).ok()
 }
 
-/// Parses `YYYY-MM-DD` into days since 1970-01-01.
-fn parse_date(text: &str) -> Option<i64> {
-    let (year, rest) = take_digits(text, 4)?;
-    let (month, rest) = take_digits(rest.strip_prefix('-')?, 2)?;
-    let (day, _) = take_digits(rest.strip_prefix('-')?, 2)?;
-
-    // A date that does not exist, such as February 30, converts back to a different one.
-    let date = Date { year, month, day };
-    let days = date.to_days();
-    (Date::from_days(days) == date).then_some(days)
+/// A date, with all that is needed to write another one in the same way.
+#[derive(Debug, Clone, Copy)]
+pub struct WrittenDate<'t> {
+    /// The time as if the zone were UTC.
+    pub local_time: i64,
+    /// How far the zone is ahead of UTC.
+    zone_millis: i64,
+    format: &'t str,
+    /// The point or comma after the seconds, with its digits.
+    fraction: &'t str,
+    zone: &'t str,
 }
 
-/// Parses `hh:mm:ss` into seconds since midnight.
-fn parse_time_of_day(text: &str) -> Option<i64> {
-    let (hour, rest) = take_digits(text, 2)?;
-    let (minute, rest) = take_digits(rest.strip_prefix(':')?, 2)?;
-    let (second, _) = take_digits(rest.strip_prefix(':')?, 2)?;
+impl<'t> WrittenDate<'t> {
+    /// Reads a date of the given format, which a fraction of a second and a zone can follow. A date
+    /// without a zone is in UTC, and other missing fields are those of 1970-01-01 00:00:00.
+    #[must_use]
+    pub fn read(text: &'t str, format: &'t str) -> Option<Self> {
+        let (fields, rest) = read_fields(text, format)?;
+        let (fraction, zone) =
+            if format.ends_with(['T', 'S']) { split_fraction(rest) } else { ("", rest) };
 
-    (hour < 24 && minute < 60 && second < 60).then_some(hour * 3_600 + minute * 60 + second)
+        let local = DateTime::new(
+            fields.year().unwrap_or(1970),
+            fields.month().unwrap_or(1),
+            fields.day().unwrap_or(1),
+            fields.hour().unwrap_or(0),
+            fields.minute().unwrap_or(0),
+            fields.second().unwrap_or(0),
+            fields.subsec_nanosecond().unwrap_or(0),
+        );
+        let local = local.ok()?;
+        let millis =
+            i64::from(local.millisecond()) + fraction_millis(fraction.get(1..).unwrap_or(""));
+        let local_time = seconds_since_epoch(local) * 1_000 + millis;
+
+        Some(Self { local_time, zone_millis: zone_millis(zone)?, format, fraction, zone })
+    }
+
+    /// The time that the date stands for.
+    #[must_use]
+    pub const fn time(&self) -> i64 {
+        self.local_time - self.zone_millis
+    }
+
+    /// Whether the seconds have a fraction, even if it is zero.
+    #[must_use]
+    pub const fn has_fraction(&self) -> bool {
+        !self.fraction.is_empty()
+    }
+
+    /// Writes [`Self::local_time`] with the format, the precision, and the zone that were read.
+    #[must_use]
+    pub fn text(&self) -> String {
+        let mut text = format(self.local_time, self.format);
+        if let Some((separator, digits)) = self.fraction.split_at_checked(1) {
+            let millis = format(self.local_time, "%L");
+            let replaced = digits.len().min(millis.len());
+            text.extend([separator, &millis[..replaced], &digits[replaced..]]);
+        }
+        text + self.zone
+    }
 }
 
-/// Parses `Z`, or an offset such as `+02:00`, `-0200`, or `+02`, into minutes ahead of UTC. RFC 3339
-/// has only the first of these offsets, but ISO 8601 and many programs also have the others.
-fn parse_zone_minutes(zone: &str) -> Option<i64> {
-    let (sign, offset) = match zone.split_at_checked(1)? {
-        ("Z" | "z", "") => return Some(0),
-        ("+", offset) => (1, offset),
-        ("-", offset) => (-1, offset),
-        _ => return None,
-    };
-
-    let (hours, rest) = take_digits(offset, 2)?;
-    let digits = if rest.is_empty() { "00" } else { rest.strip_prefix(':').unwrap_or(rest) };
-    let (minutes, _) = take_digits(digits, 2).filter(|(_, rest)| rest.is_empty())?;
-    (hours < 24 && minutes < 60).then_some(sign * (hours * 60 + minutes))
+/// Converts the digits after a decimal point to whole milliseconds, so that `5` gives 500.
+#[must_use]
+pub fn fraction_millis(digits: &str) -> i64 {
+    let digits = digits.chars().map_while(|c| c.to_digit(10));
+    digits.zip([100, 10, 1]).map(|(digit, millis)| i64::from(digit) * millis).sum()
 }
 
-/// Returns the number in the first `count` bytes, which must be digits, and the remaining text.
-fn take_digits(text: &str, count: usize) -> Option<(i64, &str)> {
-    let (digits, rest) = text.split_at_checked(count)?;
-    if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+/// Converts a date and time in UTC to Unix seconds, without its fraction of a second.
+pub(crate) fn seconds_since_epoch(time: DateTime) -> i64 {
+    let days = time.date().duration_since(EPOCH.date());
+    days.as_secs() + time.time().duration_since(EPOCH.time()).as_secs()
+}
+
+/// Returns the fields that the format names, and the text after them.
+fn read_fields<'t>(text: &'t str, format: &str) -> Option<(BrokenDownTime, &'t str)> {
+    if find_directive_outside(format, INPUT_DIRECTIVES).is_some() {
         return None;
     }
-    Some((digits.parse().ok()?, rest))
+    let format =
+        if format.contains("%L") { format.replace("%L", "%f").into() } else { Cow::from(format) };
+    let (fields, length) = BrokenDownTime::parse_prefix(format.as_bytes(), text).ok()?;
+
+    // Jiff accepts a year with fewer than four digits, so `31.12.30` would be in the year 30.
+    let has_full_year = match fields.year() {
+        Some(..0) => false,
+        Some(year @ 0..1_000) => text.contains(&format!("{year:04}")),
+        Some(1_000..) | None => true,
+    };
+    has_full_year.then_some((fields, text.get(length..)?))
+}
+
+/// Splits a fraction such as `.250` from the start of a text. The fraction is empty if there is none.
+fn split_fraction(text: &str) -> (&str, &str) {
+    let Some(after_separator) = text.strip_prefix(['.', ',']) else { return ("", text) };
+    match after_separator.bytes().take_while(u8::is_ascii_digit).count() {
+        0 => ("", text),
+        digits => text.split_at(1 + digits),
+    }
+}
+
+/// Reads a name of UTC, or an offset such as `+02:00`, `-0200`, or `+02`.
+fn zone_millis(zone: &str) -> Option<i64> {
+    match zone.trim_start() {
+        "" | "Z" | "z" | "GMT" | "UTC" => Some(0),
+        offset => {
+            let zone = DateTimeParser::new().parse_time_zone(offset).ok()?;
+            Some(i64::from(zone.to_fixed_offset().ok()?.seconds()) * 1_000)
+        }
+    }
 }
 
 #[cfg(test)]
@@ -199,6 +192,45 @@ mod tests {
         assert_eq!(format(951_782_400_123, "%F.%L"), "2000-02-29.123");
         assert_eq!(format(-1, "%F %T"), "1969-12-31 23:59:59");
         assert_eq!(format(0, "100%% %q %"), "100% %q %");
+    }
+
+    #[test]
+    fn a_time_outside_the_calendar_is_written_as_its_first_or_last_instant() {
+        assert_eq!(format(i64::MIN, "%F %T.%L %s"), "0001-01-01 00:00:00.000 -62135596800");
+        assert_eq!(format(i64::MAX, "%F %T.%L %s %j"), "9999-12-31 23:59:59.999 253402300799 365");
+    }
+
+    #[test]
+    fn a_date_is_read_with_its_fraction_and_zone() {
+        for (text, format, time) in [
+            ("0001-01-01T00:00:00Z", "%FT%T", *TIMES.start()),
+            ("9999-12-31 23:59:59.9999999", "%F %T", *TIMES.end()),
+            ("31.12.1969 23:59:59 5", "%d.%m.%Y %T %L", -500),
+            ("01/jan/1970:02:00:00,25 +0200", "%d/%b/%Y:%T", 250),
+            ("1970-1-2-01:30", "%F", 91_800_000),
+            ("00:01 GMT", "%H:%M", 60_000),
+        ] {
+            let date = WrittenDate::read(text, format);
+
+            assert_eq!(date.map(|date| date.time()), Some(time), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_date_that_could_be_misread_is_refused() {
+        for (text, format) in [
+            ("31.12.30", "%d.%m.%Y"),
+            ("-2030-01-01", "%F"),
+            ("2030-02-30", "%F"),
+            ("2030-01-01.5", "%F"),
+            ("2030-01-01 12:00:00.", "%F %T"),
+            ("2030-01-01 12:00:00 Europe/Oslo", "%F %T"),
+            ("2030-01-01 12:00:00 EST5", "%F %T"),
+            ("2030-01-01 +0200", "%F %z"),
+            ("1900000000", "%s"),
+        ] {
+            assert!(WrittenDate::read(text, format).is_none(), "{text}");
+        }
     }
 
     #[test]

@@ -1,21 +1,29 @@
 //! Dates in HTTP headers, read as leniently as browsers read those of cookies.
 
+use jiff::civil::DateTime;
+
+use crate::calendar::seconds_since_epoch;
+
 const MONTHS: [&[u8]; 12] = [
     b"jan", b"feb", b"mar", b"apr", b"may", b"jun", b"jul", b"aug", b"sep", b"oct", b"nov", b"dec",
 ];
 
 /// The number at the start, if it has `min` to `max` digits, and what follows it.
-fn number(text: &[u8], min: usize, max: usize) -> Option<(i64, &[u8])> {
+fn number<N: TryFrom<i64>>(text: &[u8], min: usize, max: usize) -> Option<(N, &[u8])> {
     let (digits, rest) = text.split_at(text.iter().take_while(|b| b.is_ascii_digit()).count());
-    let add = |all: i64, digit: &u8| all.saturating_mul(10).saturating_add(i64::from(digit - b'0'));
-    (min..=max).contains(&digits.len()).then(|| (digits.iter().fold(0, add), rest))
+    if !(min..=max).contains(&digits.len()) {
+        return None;
+    }
+
+    let value = digits.iter().fold(0, |value, digit| value * 10 + i64::from(digit - b'0'));
+    Some((N::try_from(value).ok()?, rest))
 }
 
 #[derive(Clone, Copy)]
 struct TimeOfDay {
-    hour: i64,
-    minute: i64,
-    second: i64,
+    hour: i8,
+    minute: i8,
+    second: i8,
 }
 
 fn time_of_day(token: &[u8]) -> Option<TimeOfDay> {
@@ -25,10 +33,11 @@ fn time_of_day(token: &[u8]) -> Option<TimeOfDay> {
     Some(TimeOfDay { hour, minute, second })
 }
 
-/// Returns the month, from 0, whose abbreviation begins the token.
-fn month_of(token: &[u8]) -> Option<usize> {
+/// Returns the month, from 1, whose abbreviation begins the token.
+fn month_of(token: &[u8]) -> Option<i8> {
     let start = token.get(..3)?;
-    MONTHS.iter().position(|month| month.eq_ignore_ascii_case(start))
+    let index = MONTHS.iter().position(|month| month.eq_ignore_ascii_case(start))?;
+    i8::try_from(index + 1).ok()
 }
 
 /// Seconds since the Unix epoch (RFC 6265, section 5.1.1).
@@ -65,14 +74,13 @@ pub fn parse_http_date(text: &[u8]) -> Option<i64> {
         }
     }
 
-    let days = days_since_epoch(full_year(year?), month?, day?)?;
     let TimeOfDay { hour, minute, second } = time?;
-    let is_valid = hour < 24 && minute < 60 && second < 60;
-    is_valid.then_some(((days * 24 + hour) * 60 + minute) * 60 + second)
+    let date = DateTime::new(full_year(year?), month?, day?, hour, minute, second, 0).ok()?;
+    Some(seconds_since_epoch(date))
 }
 
 /// Maps a year below 100 to one from 1970 to 2069.
-const fn full_year(year: i64) -> i64 {
+const fn full_year(year: i16) -> i16 {
     // The RFC also ignores years before 1601, but .NET deletes cookies with the year 1, which curl
     // and Go take as the past.
     match year {
@@ -80,18 +88,4 @@ const fn full_year(year: i64) -> i64 {
         70..100 => year + 1900,
         _ => year,
     }
-}
-
-/// Returns the days since 1970-01-01, or `None` if the month (from 0) has no such day (from 1).
-fn days_since_epoch(year: i64, month: usize, day: i64) -> Option<i64> {
-    let leap_years = |until: i64| until / 4 - until / 100 + until / 400;
-    let february = 28 + leap_years(year) - leap_years(year - 1);
-    let lengths = [31, february, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
-    if !(1..=lengths[month]).contains(&day) {
-        return None;
-    }
-
-    let before_year = (year - 1970) * 365 + leap_years(year - 1) - leap_years(1969);
-    let before_month: i64 = lengths[..month].iter().sum();
-    Some(before_year + before_month + (day - 1))
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use hyperscale_metrics::{SampleBatch, SampleTags, SampledTest};
 use hyperscale_report::csv_field;
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use time::OffsetDateTime;
 
 use crate::samples::encoder::{Encoder, MESSAGE_BYTES};
 use crate::samples::error::SettingsError;
@@ -75,22 +75,15 @@ impl TimeFormat {
             Self::UnixMilli => (at_ns / 1_000_000).to_string(),
             Self::UnixMicro => (at_ns / 1_000).to_string(),
             Self::UnixNano => at_ns.to_string(),
-            Self::Rfc3339 => rfc3339(at_ns, ""),
-            Self::Rfc3339Nano => {
-                let fraction = format!(".{:09}", at_ns % 1_000_000_000);
-                rfc3339(at_ns, fraction.trim_end_matches('0').trim_end_matches('.'))
-            }
+            Self::Rfc3339 => format!("{:.0}", timestamp(at_ns)),
+            Self::Rfc3339Nano => timestamp(at_ns).to_string(),
         }
     }
 }
 
-/// Formats a time in UTC, with `fraction` after its whole seconds.
-fn rfc3339(at_ns: u64, fraction: &str) -> String {
-    let time = OffsetDateTime::UNIX_EPOCH + Duration::from_nanos(at_ns);
-    let (year, month, day) = time.to_calendar_date();
-    let (hour, minute, second) = time.to_hms();
-    let month = u8::from(month);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z")
+/// The addition cannot overflow, because 2^64 nanoseconds end in the year 2554.
+fn timestamp(at_ns: u64) -> Timestamp {
+    Timestamp::UNIX_EPOCH + Duration::from_nanos(at_ns)
 }
 
 pub(super) struct Csv {
@@ -173,5 +166,18 @@ impl Encoder for Csv {
         // A file without samples still gets a header.
         self.ensure_header(&SampledTest::default());
         self.take(now_ns)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_date_has_whole_seconds_or_the_shortest_fraction() {
+        assert_eq!(TimeFormat::Rfc3339.format(1_999_000_000), "1970-01-01T00:00:01Z");
+        assert_eq!(TimeFormat::Rfc3339Nano.format(1_000_000_000), "1970-01-01T00:00:01Z");
+        assert_eq!(TimeFormat::Rfc3339Nano.format(1_250_000_000), "1970-01-01T00:00:01.25Z");
+        assert_eq!(TimeFormat::Rfc3339Nano.format(u64::MAX), "2554-07-21T23:34:33.709551615Z");
     }
 }

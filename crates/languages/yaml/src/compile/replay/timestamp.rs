@@ -2,12 +2,15 @@
 
 use std::ops::Range;
 
-use hyperscale_model::calendar;
+use hyperscale_model::calendar::WrittenDate;
 use hyperscale_plan::units;
 use hyperscale_plan::units::shorten;
 
 /// The units of numbers, in microseconds.
 const UNITS: [(&str, f64); 4] = [("s", 1e6), ("ms", 1e3), ("us", 1.0), ("ns", 1e-3)];
+
+/// RFC 3339 allows each of these separators between the date and the time.
+const DATE_FORMATS: [&str; 3] = ["%FT%T", "%F %T", "%Ft%T"];
 
 /// The years 1973 to 2096, in microseconds since 1970. The units differ by a factor of 1,000, so at
 /// most one of them puts a number into this range.
@@ -52,7 +55,7 @@ pub(super) fn micros_of(text: &str, unit_micros: Option<f64>) -> Result<f64, Tim
         let unit = unit_micros.or_else(|| unit_of_unix_timestamp(number));
         return Ok(number * unit.ok_or(TimestampError::MissingUnit(text))?);
     }
-    if let Some(millis) = with_usual_zone(&text).and_then(|text| calendar::parse_instant(&text)) {
+    if let Some(millis) = unix_millis_of_date(&text) {
         return Ok(millis as f64 * 1e3);
     }
     if let Ok(duration) = units::duration(&text) {
@@ -66,19 +69,9 @@ fn unit_of_unix_timestamp(number: f64) -> Option<f64> {
     candidates.find(|micros| PLAUSIBLE_EPOCH_MICROS.contains(&(number * micros)))
 }
 
-/// Writes the zone of a time as RFC 3339 does. Logs and databases also have none, `UTC`, `+0200`,
-/// and `+02`.
-fn with_usual_zone(text: &str) -> Option<String> {
-    let (seconds, rest) = text.split_at_checked("2026-05-01T12:00:00".len())?;
-    let zone = rest.trim_start_matches(|c: char| c == '.' || c.is_ascii_digit());
-    let usual = match zone.trim_start() {
-        "" | "UTC" | "Z" | "z" => "Z".to_owned(),
-        zone => {
-            let (hours, minutes) = zone.split_at_checked("+02".len())?;
-            format!("{hours}:{:0>2}", minutes.trim_start_matches(':'))
-        }
-    };
-    Some(format!("{seconds}{}{usual}", rest.strip_suffix(zone)?))
+fn unix_millis_of_date(text: &str) -> Option<u64> {
+    let date = DATE_FORMATS.into_iter().find_map(|format| WrittenDate::read(text, format))?;
+    u64::try_from(date.time()).ok()
 }
 
 #[cfg(test)]
