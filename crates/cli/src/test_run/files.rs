@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
+use hyperscale_model::posix_shell::quote;
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_runner::signals::Signals;
 use serde_json::{Value, json};
@@ -305,15 +306,15 @@ fn reader_pod(manifest: &Manifest, layout: &Layout) -> Result<Value, TestRunErro
 /// The shell command that writes the archive to standard output. The variables decide which files
 /// the script opens, but stay out of the archive.
 fn archive_command(script: &str, variables: &Variables) -> String {
-    let quoted = |text: &str| format!("'{}'", text.replace('\'', r"'\''"));
     let is_name = |name: &str| {
         name.starts_with(|first: char| !first.is_ascii_digit())
             && name.chars().all(|char| char.is_ascii_alphanumeric() || char == '_')
     };
 
-    let mut words = vec!["exec k6 archive --exclude-env-vars -O -".to_owned(), quoted(script)];
+    let mut words =
+        vec!["exec k6 archive --exclude-env-vars -O -".to_owned(), quote(script).into()];
     for (name, value) in variables.values.iter().filter(|(name, _)| is_name(name)) {
-        words.push(format!("-e {}", quoted(&format!("{name}={value}"))));
+        words.push(format!("-e {}", quote(&format!("{name}={value}"))));
     }
     words.join(" ") + " </dev/null\n"
 }

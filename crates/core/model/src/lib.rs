@@ -37,6 +37,7 @@ mod load;
 #[cfg(feature = "schemas")]
 pub mod opaque;
 mod order;
+pub mod posix_shell;
 mod random;
 mod signals;
 mod status;

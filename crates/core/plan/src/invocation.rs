@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use hyperscale_model::posix_shell;
 use serde::{Deserialize, Serialize};
 
 use crate::blanks;
@@ -184,7 +185,7 @@ fn is_shell_name(name: &str) -> bool {
 }
 
 fn shell_words(argument: &Argument) -> String {
-    let Some(value) = &argument.value else { return shell_quoted(&argument.name) };
+    let Some(value) = &argument.value else { return posix_shell::quote(&argument.name).into() };
     if argument.name.is_empty() {
         return shell_value(argument);
     }
@@ -195,7 +196,7 @@ fn shell_words(argument: &Argument) -> String {
     let is_joined = argument.name.starts_with("--") && may_begin_with_dash;
     format!(
         "{}{}{}",
-        shell_quoted(&argument.name),
+        posix_shell::quote(&argument.name),
         if is_joined { '=' } else { ' ' },
         shell_value(argument)
     )
@@ -205,15 +206,7 @@ fn shell_value(Argument { value, secret, .. }: &Argument) -> String {
     let value = value.as_deref().unwrap_or_default();
     match secret {
         Some(variable) if value.is_empty() => format!("\"${{{variable}:?}}\""),
-        Some(variable) => format!("{}\"${{{variable}:?}}\"", shell_quoted(value)),
-        None => shell_quoted(value),
+        Some(variable) => format!("{}\"${{{variable}:?}}\"", posix_shell::quote(value)),
+        None => posix_shell::quote(value).into(),
     }
-}
-
-fn shell_quoted(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "%+,-./:=@_".contains(c);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
 }

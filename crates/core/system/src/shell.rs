@@ -4,6 +4,8 @@
 
 use std::fmt::Display;
 
+use hyperscale_model::posix_shell;
+
 /// Advice on how to discard the standard output of a command.
 pub const DISCARD_OUTPUT: &str =
     if cfg!(windows) { "add `> $null`, or `> NUL` in cmd" } else { "add `> /dev/null`" };
@@ -15,19 +17,13 @@ pub const SET_VARIABLE: &str = if cfg!(windows) { "$env:NAME='VALUE';" } else { 
 #[must_use]
 pub fn quote(argument: impl Display) -> String {
     let argument = argument.to_string();
-    if cfg!(windows) { quote_for_windows(&argument) } else { quote_for_unix(&argument) }
-}
-
-fn quote_for_unix(argument: &str) -> String {
-    if is_word(argument, "-_./:=+,@%") {
-        return argument.to_owned();
-    }
-    format!("'{}'", argument.replace('\'', r"'\''"))
+    if cfg!(windows) { quote_for_windows(&argument) } else { posix_shell::quote(&argument).into() }
 }
 
 /// Both cmd and PowerShell accept double quotes. Where they disagree, the result is for PowerShell.
 fn quote_for_windows(argument: &str) -> String {
-    if is_word(argument, r"-_./:=+\~") {
+    let is_allowed = |c: char| c.is_alphanumeric() || r"-_./:=+\~".contains(c);
+    if !argument.is_empty() && argument.chars().all(is_allowed) {
         return argument.to_owned();
     }
     if argument.contains(['$', '`', '"']) {
@@ -39,12 +35,6 @@ fn quote_for_windows(argument: &str) -> String {
     format!("\"{argument}{final_backslashes}\"")
 }
 
-/// Whether the text consists of letters, digits, and the given `symbols`.
-fn is_word(text: &str, symbols: &str) -> bool {
-    let is_allowed = |character: char| character.is_alphanumeric() || symbols.contains(character);
-    !text.is_empty() && text.chars().all(is_allowed)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -53,13 +43,13 @@ mod tests {
     fn an_argument_has_quotes_only_where_a_shell_would_change_it() {
         for (argument, on_unix, on_windows) in [
             ("tests/a.yaml", "tests/a.yaml", "tests/a.yaml"),
-            (r"C:\a.yaml", r"'C:\a.yaml'", r"C:\a.yaml"),
-            (r"my tests\", r"'my tests\'", r#""my tests\\""#),
+            (r"C:\a.yaml", r#""C:\\a.yaml""#, r"C:\a.yaml"),
+            (r"my tests\", r#""my tests\\""#, r#""my tests\\""#),
             ("[::1]:7700", "'[::1]:7700'", r#""[::1]:7700""#),
-            ("ann's $5", r"'ann'\''s $5'", "'ann''s $5'"),
+            ("ann's $5", r#""ann's "'$5'"#, "'ann''s $5'"),
             ("", "''", r#""""#),
         ] {
-            assert_eq!(quote_for_unix(argument), on_unix);
+            assert_eq!(posix_shell::quote(argument), on_unix);
             assert_eq!(quote_for_windows(argument), on_windows);
         }
     }

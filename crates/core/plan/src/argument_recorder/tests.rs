@@ -60,7 +60,7 @@ fn the_repeating_command_quotes_values_and_demands_secrets() {
         invocation.repeating_command(7),
         concat!(
             "hyperscale run 'my test.yaml' --set target=http://127.0.0.1:3001 ",
-            r"--threshold 'latency.p95 < 300ms' --header 'user-agent: o'\''neil $HOME' ",
+            r#"--threshold 'latency.p95 < 300ms' --header "user-agent: o'neil "'$HOME' "#,
             r#"--header 'x-api-key: '"${X_API_KEY_VALUE:?}" --header 'X-Api-Key: '"${X_API_KEY_VALUE_2:?}" "#,
             "--set run.seed=7"
         )

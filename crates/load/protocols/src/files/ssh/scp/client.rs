@@ -5,6 +5,7 @@
 //! either side writes the byte 1 or 2 and a line of text instead.
 
 use bytes::{Buf as _, Bytes};
+use hyperscale_model::posix_shell;
 use hyperscale_net::Failure;
 use hyperscale_protocol::dialog::{Client, TaskError};
 use hyperscale_protocol::spec::Spec;
@@ -126,7 +127,7 @@ fn remote_command(path: &str, verb: &Verb) -> String {
     let mode = if matches!(verb, Verb::Put(_)) { "-t" } else { "-f" };
     // The path must not look like an option, and restricted servers do not accept `--`.
     let directory = if path.starts_with('-') { "./" } else { "" };
-    format!("scp {mode} '{directory}{}'", path.replace('\'', r"'\''"))
+    format!("scp {mode} {directory}{}", posix_shell::quote(path))
 }
 
 /// The running program on the server.
