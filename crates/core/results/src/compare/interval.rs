@@ -4,7 +4,7 @@
 //! their standard deviation, and `t` is a quantile of Student's distribution. Unlike a fixed number
 //! of standard deviations, this allows for how little a few runs say about `s`.
 
-use std::f64::consts::{FRAC_PI_2, PI};
+use statrs::distribution::{ContinuousCDF as _, StudentsT};
 
 use crate::statistics::median;
 
@@ -60,39 +60,11 @@ impl Prediction {
     }
 }
 
-/// The value that Student's t exceeds with this probability, found by bisection.
+/// The value that Student's t exceeds with this probability, which must be between 0 and 1. Without
+/// a degree of freedom, the spread is unknown, so the value is infinite.
 pub(super) fn critical_t(probability: f64, degrees_of_freedom: usize) -> f64 {
-    let mut low = 0.0;
-    let mut high = FRAC_PI_2;
-    for _ in 0..40 {
-        let angle = f64::midpoint(low, high);
-        if upper_tail(angle, degrees_of_freedom) > probability {
-            low = angle;
-        } else {
-            high = angle;
-        }
-    }
-    (degrees_of_freedom as f64).sqrt() * high.tan()
-}
-
-/// The probability that Student's t with ν degrees of freedom exceeds `√ν · tan(angle)`.
-///
-/// The density of the angle is proportional to `cos^(ν - 1)`. Integration by parts reduces that
-/// power by two at a time, down to 0 or 1.
-fn upper_tail(angle: f64, degrees_of_freedom: usize) -> f64 {
-    let (sin, cos) = angle.sin_cos();
-    let (first_power, mut tail, mut whole) = if degrees_of_freedom.is_multiple_of(2) {
-        (3, 1.0 - sin, 2.0)
-    } else {
-        (2, FRAC_PI_2 - angle, PI)
-    };
-
-    for power in (first_power..degrees_of_freedom).step_by(2) {
-        let power = power as f64;
-        tail = ((power - 1.0) * tail - cos.powf(power - 1.0) * sin) / power;
-        whole *= (power - 1.0) / power;
-    }
-    tail / whole
+    let distribution = StudentsT::new(0.0, 1.0, degrees_of_freedom as f64);
+    distribution.map_or(f64::INFINITY, |distribution| -distribution.inverse_cdf(probability))
 }
 
 #[cfg(test)]
