@@ -76,29 +76,9 @@ pub fn is_among(name: &str, names: &str) -> bool {
     names.split(' ').any(|known| letters(known).eq(letters(name)))
 }
 
-/// Case-insensitive edit distance (optimal string alignment): insertions, deletions, substitutions,
-/// and transpositions of neighbors.
+/// Counts insertions, deletions, substitutions, and transpositions of neighbors, ignoring case.
 fn distance(a: &str, b: &str) -> usize {
-    let a: Vec<char> = a.to_lowercase().chars().collect();
-    let b: Vec<char> = b.to_lowercase().chars().collect();
-
-    // Entry `j` of row `i` is the distance between `a[..i]` and `b[..j]`. A transposition looks two
-    // rows back, so three rows are kept.
-    let mut rows = [vec![0; b.len() + 1], (0..=b.len()).collect(), vec![0; b.len() + 1]];
-    for i in 1..=a.len() {
-        let [before_previous, previous, current] = &mut rows;
-        current[0] = i;
-        for j in 1..=b.len() {
-            let cost = usize::from(a[i - 1] != b[j - 1]);
-            let mut best = (previous[j] + 1).min(current[j - 1] + 1).min(previous[j - 1] + cost);
-            if i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1] {
-                best = best.min(before_previous[j - 2] + 1);
-            }
-            current[j] = best;
-        }
-        rows.rotate_left(1);
-    }
-    rows[1][b.len()]
+    strsim::osa_distance(&a.to_lowercase(), &b.to_lowercase())
 }
 
 /// Joins the first 30 names with commas, and counts the rest.
