@@ -111,7 +111,7 @@ fn column_widths(rows: &[Cells], width: usize) -> Widths {
 }
 
 fn row_lines(cells: &Cells, widths: Widths, style: Style) -> Vec<Line<'static>> {
-    let wrapped: Vec<Vec<String>> =
+    let wrapped: Vec<Vec<_>> =
         cells.iter().zip(widths).map(|(cell, width)| wrap(cell, width)).collect();
     let height = wrapped.iter().map(Vec::len).max().unwrap_or(0);
 
@@ -119,7 +119,7 @@ fn row_lines(cells: &Cells, widths: Widths, style: Style) -> Vec<Line<'static>> 
     for line_number in 0..height {
         let mut padded = Vec::new();
         for (column, (cell, width)) in wrapped.iter().zip(widths).enumerate() {
-            let content = cell.get(line_number).map_or("", String::as_str);
+            let content = cell.get(line_number).map_or("", AsRef::as_ref);
             let padding = " ".repeat(width.saturating_sub(text_width(content)));
             padded.push(if column < TEXT_COLUMNS {
                 format!("{content}{padding}")

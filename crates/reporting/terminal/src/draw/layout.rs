@@ -1,7 +1,10 @@
 //! Fits text into the width of the terminal, which would otherwise clip it.
 
+use std::borrow::Cow;
+
 use ratatui_core::style::Style;
 use ratatui_core::text::{Line, Span};
+use textwrap::{Options, WordSeparator, WordSplitter, WrapAlgorithm};
 
 /// A terminal with at least this number of columns shows more, for example all percentiles.
 pub(super) const WIDE_COLUMNS: usize = 120;
@@ -24,36 +27,12 @@ pub(super) fn text_width(text: &str) -> usize {
 }
 
 /// Breaks a text into at least one line. Only a word that is wider than a line is split.
-pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
-    let mut lines = Vec::new();
-    let mut line = String::new();
-
-    for word in text.split_inclusive(' ') {
-        // A word includes its trailing space, which may exceed the width because it is trimmed.
-        // Repeated spaces give words of width 0, which never start a new line.
-        let word_width = text_width(word.trim_end());
-        if (1..=width).contains(&word_width) && text_width(&line) + word_width > width {
-            lines.push(line.trim_end().to_owned());
-            line.clear();
-        }
-        if word_width <= width {
-            line.push_str(word);
-            continue;
-        }
-
-        // The word fits on no line, so it starts on this one and breaks wherever a line is full.
-        for character in word.chars() {
-            line.push(character);
-            if character != ' ' && text_width(&line) > width {
-                line.pop();
-                lines.push(line.trim_end().to_owned());
-                line = character.to_string();
-            }
-        }
-    }
-
-    lines.push(line.trim_end().to_owned());
-    lines
+pub(super) fn wrap(text: &str, width: usize) -> Vec<Cow<'_, str>> {
+    let options = Options::new(width)
+        .word_separator(WordSeparator::AsciiSpace)
+        .word_splitter(WordSplitter::NoHyphenation)
+        .wrap_algorithm(WrapAlgorithm::FirstFit);
+    textwrap::wrap(text, options)
 }
 
 /// Wraps a text, and keeps its indentation.
