@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use hyperscale_charset::{dotenv, hex};
+use hyperscale_charset::dotenv;
 use rquickjs::{Ctx, Exception, Result, Value};
 use url::Url;
 
@@ -85,7 +85,7 @@ fn decode_utf8(data: Value<'_>) -> Result<String> {
 }
 
 fn encode_hex(data: Value<'_>) -> Result<String> {
-    Ok(hex::encode(&to_bytes(&data)?))
+    Ok(const_hex::encode(to_bytes(&data)?))
 }
 
 fn encode_base64(data: Value<'_>, variant: String) -> Result<String> {
@@ -98,7 +98,7 @@ fn decode_base64(ctx: Ctx<'_>, text: String, variant: String, as_text: bool) -> 
 }
 
 fn random_hex(ctx: Ctx<'_>, size: usize) -> Result<String> {
-    Ok(hex::encode(&random_bytes(&ctx, size)?))
+    Ok(const_hex::encode(random_bytes(&ctx, size)?))
 }
 
 fn random_buffer(ctx: Ctx<'_>, size: usize) -> Result<Value<'_>> {

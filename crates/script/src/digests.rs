@@ -4,7 +4,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE, URL_SAFE_NO_PAD};
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use hmac::{KeyInit as _, Mac as _, SimpleHmac};
-use hyperscale_charset::hex;
 use sha2::digest::{Digest, FixedOutputReset, block_api::BlockSizeUser};
 
 /// Why a hash cannot be computed or encoded.
@@ -62,7 +61,7 @@ fn digest_with_ring(algorithm: ring::hmac::Algorithm, key: Option<&[u8]>, data: 
 /// Encodes a hash as a string. Returns `None` for the encoding `binary`.
 pub(crate) fn encode_digest(bytes: &[u8], encoding: &str) -> Result<Option<String>, DigestError> {
     Ok(Some(match encoding {
-        "hex" => hex::encode(bytes),
+        "hex" => const_hex::encode(bytes),
         "base64" => STANDARD.encode(bytes),
         "base64url" => URL_SAFE.encode(bytes),
         "base64rawurl" => URL_SAFE_NO_PAD.encode(bytes),

@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use aes_gcm::aead::Aead as _;
 use aes_gcm::{Aes256Gcm, KeyInit as _};
 use bytes::Bytes;
-use hyperscale_charset::hex;
 use sha2::{Digest as _, Sha256};
 
 /// The name of the secret that has the key of a test's arrays, if they are encrypted.
@@ -113,7 +112,7 @@ impl SharedArray {
     pub fn new_key() -> Result<String, SharedArrayError> {
         let mut key = [0; 32];
         getrandom::fill(&mut key)?;
-        Ok(hex::encode(&key))
+        Ok(const_hex::encode(key))
     }
 
     pub(crate) fn len(&self) -> usize {

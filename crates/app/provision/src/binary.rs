@@ -156,7 +156,7 @@ fn sha256_of(mut reader: FileReader) -> io::Result<String> {
             length => context.update(&buffer[..length]),
         }
     }
-    Ok(context.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(const_hex::encode(context.finish()))
 }
 
 #[cfg(test)]

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
 
-use hyperscale_charset::hex;
 use hyperscale_model::Role;
 use hyperscale_system::files::{create_private, rename};
 use rcgen::{
@@ -67,7 +66,7 @@ pub fn make_authority(directory: &Path, cluster: &str) -> Result<(), CertError> 
     fs::create_dir_all(directory).map_err(disk(directory, "cannot create the directory"))?;
     write_secret(&key_path, &key_pair.serialize_pem())?;
     for name in [CLUSTER_KEY_FILE, keys::CURRENT] {
-        write_secret(&directory.join(name), &hex::encode(&random_key()?))?;
+        write_secret(&directory.join(name), &const_hex::encode(random_key()?))?;
     }
     write_text(&certificate_path, &certificate.pem())
 }
@@ -230,7 +229,7 @@ pub(crate) fn read_certificate(path: &Path) -> Result<CertificateDer<'static>, C
 /// The SHA-256 of a certificate in DER, as the revocation list has it.
 #[must_use]
 pub fn fingerprint(certificate: &[u8]) -> String {
-    hex::encode(&Sha256::digest(certificate))
+    const_hex::encode(Sha256::digest(certificate))
 }
 
 fn cannot_create(what: &str, error: &dyn std::fmt::Display) -> CertError {

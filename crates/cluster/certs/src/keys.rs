@@ -103,16 +103,7 @@ pub(crate) fn random_key() -> Result<Secret, CertError> {
 }
 
 fn parse_key(text: &str) -> Option<Secret> {
-    let text = text.trim();
-    if text.len() != 64 || !text.is_ascii() {
-        return None;
-    }
-
-    let mut key = [0; 32];
-    for (byte, index) in key.iter_mut().zip((0..).step_by(2)) {
-        *byte = u8::from_str_radix(text.get(index..index + 2)?, 16).ok()?;
-    }
-    Some(key)
+    const_hex::decode_to_array(text.trim()).ok()
 }
 
 /// The key that a file holds, if the file exists.

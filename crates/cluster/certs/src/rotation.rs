@@ -16,7 +16,6 @@ use std::collections::BTreeSet;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use hyperscale_charset::hex;
 use hyperscale_system::files::{copy_owner, create_private, rename, sync_directory};
 use hyperscale_system::paths::canonicalize;
 
@@ -300,7 +299,7 @@ impl StagedKey {
         // The node may run as another user than this command, so keep the current key's owner.
         copy_owner(&file, &directory.join(CURRENT))?;
 
-        file.write_all(hex::encode(secret).as_bytes())?;
+        file.write_all(const_hex::encode(secret).as_bytes())?;
         file.sync_all()
     }
 
@@ -346,7 +345,7 @@ mod tests {
                 let files = [(CURRENT, Some(current)), (NEXT, next), (PREVIOUS, previous)];
                 for (name, secret) in files {
                     if let Some(secret) = secret {
-                        fs::write(path.join(name), hex::encode(&secret)).unwrap();
+                        fs::write(path.join(name), const_hex::encode(secret)).unwrap();
                     }
                 }
                 all.push(path);
@@ -428,7 +427,7 @@ mod tests {
         let refused = change_keys(&nodes.all, KeyStep::Next).unwrap_err().to_string();
         assert!(refused.contains("n1 does not contain gossip.key"), "{refused}");
 
-        fs::write(nodes.all[1].join(NEXT), hex::encode(&B)).unwrap();
+        fs::write(nodes.all[1].join(NEXT), const_hex::encode(B)).unwrap();
         let refused = GossipKeys::read(&nodes.all[1]).unwrap_err().to_string();
         assert!(refused.contains(&format!("n1{MAIN_SEPARATOR}gossip.key is missing")), "{refused}");
 

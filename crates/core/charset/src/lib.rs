@@ -4,8 +4,8 @@
 //! handle byte order marks, UTF-16 and UTF-32 as PowerShell and spreadsheets save them, and the line
 //! endings of all systems. A [`DecodeError`] names the first invalid line.
 //!
-//! [`cookie`] has the rules for cookies that scripts and cookie jars share. [`hex`] writes bytes as
-//! hexadecimal digits, [`markup`] escapes text for HTML and XML, and [`dotenv`] parses `.env` files.
+//! [`cookie`] has the rules for cookies that scripts and cookie jars share. [`markup`] escapes text
+//! for HTML and XML, and [`dotenv`] parses `.env` files.
 //!
 //! The reader is not for Hyperscale's own files, nor for files that are sent verbatim.
 //!
@@ -19,7 +19,6 @@ pub mod cookie;
 mod decode;
 pub mod dotenv;
 mod file;
-pub mod hex;
 pub mod markup;
 
 pub use decode::{DecodeError, Encoding, Text, decode, decode_as, decode_or_guess, line_at};

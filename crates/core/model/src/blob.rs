@@ -25,7 +25,7 @@ pub struct ParseBlobHashError;
 
 impl fmt::Display for BlobHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        write!(f, "{}", const_hex::display(self.0))
     }
 }
 
@@ -39,17 +39,7 @@ impl FromStr for BlobHash {
     type Err = ParseBlobHashError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        if text.len() != 64 {
-            return Err(ParseBlobHashError);
-        }
-
-        let digit = |c: u8| char::from(c).to_digit(16).and_then(|d| u8::try_from(d).ok());
-        let mut hash = [0; 32];
-        for (byte, &[high, low]) in hash.iter_mut().zip(text.as_bytes().as_chunks().0) {
-            let (high, low) = digit(high).zip(digit(low)).ok_or(ParseBlobHashError)?;
-            *byte = high << 4 | low;
-        }
-        Ok(Self(hash))
+        const_hex::decode_to_array(text).map(Self).map_err(|_position| ParseBlobHashError)
     }
 }
 

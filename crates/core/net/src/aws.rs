@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use hyperscale_charset::hex;
 use hyperscale_model::calendar;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use ring::{digest, hmac};
@@ -61,7 +60,7 @@ impl std::fmt::Debug for Signer {
 pub fn content_hash<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> String {
     let mut hash = digest::Context::new(&digest::SHA256);
     parts.into_iter().for_each(|part| hash.update(part));
-    hex::encode(hash.finish().as_ref())
+    const_hex::encode(hash.finish())
 }
 
 impl Signer {
@@ -140,7 +139,7 @@ impl Signer {
         for part in scope.split('/') {
             key = hmac_sha256(&key, part);
         }
-        hex::encode(&hmac_sha256(&key, &string_to_sign))
+        const_hex::encode(hmac_sha256(&key, &string_to_sign))
     }
 
     /// S3 signs a path that is encoded once. All other services encode it again, and leave out its

@@ -43,16 +43,13 @@ pub(crate) fn digest(
 }
 
 pub(crate) fn hex(bytes: &[u8]) -> Value {
-    Value::Text(hyperscale_charset::hex::encode(bytes).into())
+    Value::Text(const_hex::encode(bytes).into())
 }
 
 pub(crate) fn hex_bytes(text: &str) -> Result<Value, EvalError> {
-    let digit = |byte: u8| u8::try_from(char::from(byte).to_digit(16)?).ok();
-    let (pairs, rest) = text.trim().as_bytes().as_chunks();
-    let bytes = pairs.iter().map(|&[high, low]| Some(digit(high)? << 4 | digit(low)?));
-    match bytes.collect::<Option<Vec<u8>>>() {
-        Some(bytes) if rest.is_empty() => Ok(Value::bytes(&bytes)),
-        _ => Err(EvalError("the string is not pairs of hexadecimal digits".to_owned())),
+    match const_hex::decode(text.trim()) {
+        Ok(bytes) => Ok(Value::bytes(&bytes)),
+        Err(_) => Err(EvalError("the string is not pairs of hexadecimal digits".to_owned())),
     }
 }
 

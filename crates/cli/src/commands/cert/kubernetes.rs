@@ -11,7 +11,6 @@ use std::time::Duration;
 use std::{fs, io};
 
 use hyperscale_certs::{make_authority, make_node};
-use hyperscale_charset::hex;
 use hyperscale_model::Role;
 use hyperscale_runner::exit::{Exit, Failure};
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair};
@@ -228,7 +227,7 @@ fn api_files(ca_directory: &Path, hosts: &[String], validity: Duration) -> Files
 fn token_files() -> FilesResult {
     let mut random = [0; 24];
     getrandom::fill(&mut random)?;
-    let token = hex::encode(&random);
+    let token = const_hex::encode(random);
     Ok([("token".to_owned(), token.into_bytes())].into())
 }
 

@@ -3,7 +3,6 @@
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 
-use hyperscale_charset::hex;
 use hyperscale_model::AddressBook;
 use hyperscale_system::files::open_lock_file;
 use rcgen::KeyPair;
@@ -143,7 +142,7 @@ impl NodeDirectory {
         ];
         for (name, secret) in gossip_files {
             match secret {
-                Some(secret) => write_secret(&self.path.join(name), &hex::encode(&secret))?,
+                Some(secret) => write_secret(&self.path.join(name), &const_hex::encode(secret))?,
                 None => remove_file(&self.path.join(name))?,
             }
         }

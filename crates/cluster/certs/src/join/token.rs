@@ -4,7 +4,6 @@ use std::fmt;
 use std::path::Path;
 use std::str::FromStr;
 
-use hyperscale_charset::hex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -59,7 +58,7 @@ impl JoinToken {
     ///
     /// If the system has no random numbers.
     pub fn random(ca_fingerprint: String) -> Result<Self, CertError> {
-        let digits = hex::encode(&random_key()?);
+        let digits = const_hex::encode(random_key()?);
         let (id, rest) = digits.split_at(ID_DIGITS);
         let secret = rest[..SECRET_DIGITS].to_owned();
         Ok(Self { id: TokenId(id.to_owned()), ca_fingerprint, secret })
@@ -103,7 +102,7 @@ impl JoinToken {
     /// The hash that the cluster stores. A fast one is enough, because the secret has 128 random bits.
     #[must_use]
     pub fn sha256(&self) -> String {
-        hex::encode(&Sha256::digest(self.reveal().as_bytes()))
+        const_hex::encode(Sha256::digest(self.reveal().as_bytes()))
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use hyperscale_charset::hex;
 use hyperscale_metrics::{BuiltIn, Histogram, Stats, Values};
 use serde_json::{Value, json};
 
@@ -81,5 +80,5 @@ impl Group {
 /// As in k6, the ID of a group or check is the MD5 hash of its path.
 fn id(path: &str) -> String {
     use md5::Digest as _;
-    hex::encode(&md5::Md5::digest(path))
+    const_hex::encode(md5::Md5::digest(path))
 }

@@ -4,7 +4,6 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use hyperscale_charset::hex;
 use hyperscale_net::Origin;
 use md5::Md5;
 use sha2::{Digest, Sha256, Sha512_256};
@@ -268,7 +267,7 @@ fn hex_digest(mut hasher: impl Digest, parts: &[impl AsRef<[u8]>]) -> String {
     for part in parts {
         hasher.update(part);
     }
-    hex::encode(&hasher.finalize())
+    const_hex::encode(hasher.finalize())
 }
 
 /// Prefers `auth`, which saves hashing the body.

@@ -1,6 +1,5 @@
 //! The types in which Go's database drivers return values, which `k6/x/sql` passes on to scripts.
 
-use hyperscale_charset::hex;
 use hyperscale_plan::expr::quote;
 
 /// What `lib/pq` or `go-sql-driver/mysql` makes of a column.
@@ -21,7 +20,7 @@ impl DriverType {
     /// `{"time":"2024-05-01"}`. `js/k6/x/sql/values.js` reads it.
     pub(super) fn write_tagged(self, bytes: &[u8], row: &mut String) {
         let Ok(text) = str::from_utf8(bytes) else {
-            return write_object("hex", &hex::encode(bytes), row);
+            return write_object("hex", &const_hex::encode(bytes), row);
         };
         let tag = match self {
             Self::Plain => "number",

@@ -1,6 +1,5 @@
 //! Writes the result of a query as JSON while its rows arrive.
 
-use hyperscale_charset::hex;
 use hyperscale_plan::expr::quote;
 use hyperscale_protocol::{KEPT_BYTES_MAX, KeptResponse};
 
@@ -108,7 +107,7 @@ impl<'a> Rows<'a> {
             (Shape::Number | Shape::Json, Ok(text)) if is_json(text) => row.push_str(text),
             (_, Ok(text)) => quote(text, row),
             (_, Err(_)) => {
-                let digits = hex::encode(bytes);
+                let digits = const_hex::encode(bytes);
                 quote(&format!("\\x{digits}"), row);
             }
         }

@@ -93,15 +93,9 @@ fn read_psk(keys: &Keys<'_>) -> Result<Option<Psk>, UdpStepError> {
         _ => return Err(UdpStepError::IncompletePsk),
     };
 
-    let key: Option<Vec<u8>> = digits.as_bytes().chunks(2).map(decode_hex_pair).collect();
-    let key = key.ok_or(UdpStepError::InvalidPsk)?;
+    let key = const_hex::decode(digits).map_err(|_position| UdpStepError::InvalidPsk)?;
     if !(1..=PSK_BYTES_MAX).contains(&key.len()) || identity.len() > IDENTITY_BYTES_MAX {
         return Err(UdpStepError::InvalidPsk);
     }
     Ok(Some(Psk { identity, key }))
-}
-
-fn decode_hex_pair(pair: &[u8]) -> Option<u8> {
-    let [high, low] = *pair else { return None };
-    u8::try_from(char::from(high).to_digit(16)? * 16 + char::from(low).to_digit(16)?).ok()
 }

@@ -53,7 +53,7 @@ impl Home {
 }
 
 fn checksum() -> String {
-    hyperscale_charset::hex::encode(digest::digest(&digest::SHA256, PROGRAM.as_bytes()).as_ref())
+    const_hex::encode(digest::digest(&digest::SHA256, PROGRAM.as_bytes()).as_ref())
 }
 
 fn create_old_file(path: PathBuf) {
