@@ -1,5 +1,6 @@
 //! Escapes text for its place in a JSON or XML document.
 
+use hyperscale_charset::markup::Escaping;
 use hyperscale_plan::expr::{Value, quote};
 use hyperscale_plan::units::shorten;
 
@@ -16,7 +17,10 @@ pub(crate) fn escape(text: &str, syntax: &str) -> Result<Value, EvalError> {
             quote(text, &mut quoted);
             Ok(Value::text(&quoted[1..quoted.len() - 1]))
         }
-        "xml" => check_xml_characters(text).map(|()| Value::text(&for_xml(text))),
+        "xml" => {
+            check_xml_characters(text)?;
+            Ok(Value::text(&Escaping::XmlAttribute.escape(text)))
+        }
         "cdata" => check_xml_characters(text).map(|()| Value::text(&for_cdata(text))),
         other => Err(EvalError(format!(
             "unknown syntax `{}`; use `json`, `xml` or `cdata`",
@@ -34,25 +38,6 @@ fn check_xml_characters(text: &str) -> Result<(), EvalError> {
         }
         None => Ok(()),
     }
-}
-
-fn for_xml(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for c in text.chars() {
-        match c {
-            '&' => escaped.push_str("&amp;"),
-            '<' => escaped.push_str("&lt;"),
-            '>' => escaped.push_str("&gt;"),
-            '"' => escaped.push_str("&quot;"),
-            '\'' => escaped.push_str("&#39;"),
-            // Parsers turn these into spaces in an attribute.
-            '\t' => escaped.push_str("&#9;"),
-            '\n' => escaped.push_str("&#10;"),
-            '\r' => escaped.push_str("&#13;"),
-            c => escaped.push(c),
-        }
-    }
-    escaped
 }
 
 fn for_cdata(text: &str) -> String {
