@@ -1,9 +1,9 @@
 //! The host functions that encode, hash, and generate data.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 use hyperscale_charset::dotenv;
+use percent_encoding::percent_encode_byte;
 use rquickjs::{Ctx, Exception, Result, Value};
 use url::Url;
 
@@ -45,7 +45,7 @@ fn encode_form<'js>(ctx: Ctx<'js>, parts: Vec<Value<'js>>) -> Result<String> {
                 b' ' => form.push('+'),
                 b'-' | b'_' | b'.' | b'~' => form.push(byte.into()),
                 _ if byte.is_ascii_alphanumeric() => form.push(byte.into()),
-                _ => or_throw(&ctx, write!(form, "%{byte:02X}"))?,
+                _ => form.push_str(percent_encode_byte(byte)),
             }
         }
         check_vu_limits(&ctx, form.len())?;

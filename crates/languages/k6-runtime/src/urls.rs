@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use percent_encoding::percent_encode_byte;
+
 /// Characters that k6 never encodes in a path.
 const PLAIN: &[u8] = b"$&+,/:;=@-_.~";
 /// Characters that k6 encodes only if the path has another character that must be encoded.
@@ -36,7 +38,7 @@ pub(crate) fn as_k6_sends(url: &str) -> Cow<'_, str> {
         if is_plain(byte) {
             sent.push(byte.into());
         } else {
-            sent += &format!("%{byte:02X}");
+            sent.push_str(percent_encode_byte(byte));
         }
         path = rest;
     }

@@ -1,10 +1,11 @@
 //! Functions that split, replace, encode, or decode strings.
 
-use std::fmt::Write as _;
+use std::borrow::Cow;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use hyperscale_plan::expr::{NODES_MAX, TEXT_BYTES_MAX, Value};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::{EvalError, parse_json};
 
@@ -105,15 +106,9 @@ pub(crate) fn json_decode(text: &str) -> Result<Value, EvalError> {
 
 /// Everything but the unreserved characters of RFC 3986 becomes `%XX`.
 pub(crate) fn url_encode(text: &str) -> Value {
-    let mut out = String::new();
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            write!(out, "%{byte:02X}").unwrap_or_default();
-        }
-    }
-    Value::Text(out.into())
+    const ESCAPED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    Value::text(&Cow::from(utf8_percent_encode(text, ESCAPED)))
 }
 
 pub(crate) fn url_decode(encoded: &str) -> Result<Value, EvalError> {
