@@ -39,17 +39,10 @@ pub(crate) fn pick(list: Value, random: &mut SplitMix) -> Result<Value, EvalErro
     }
 }
 
-/// Returns a random UUID: version 4, with the variant bits `10` (RFC 9562).
+/// Returns a UUID of version 4, which the seed of the run determines.
 pub(crate) fn uuid(random: &mut SplitMix) -> String {
-    const VERSION_SHIFT: u32 = 76;
-    const VARIANT_SHIFT: u32 = 62;
-
     let bits = u128::from(random.next_u64()) << 64 | u128::from(random.next_u64());
-    let bits = (bits & !(0xf << VERSION_SHIFT)) | (4 << VERSION_SHIFT);
-    let bits = (bits & !(0b11 << VARIANT_SHIFT)) | (0b10 << VARIANT_SHIFT);
-
-    let hex = format!("{bits:032x}");
-    format!("{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
+    uuid::Builder::from_random_bytes(bits.to_be_bytes()).into_uuid().to_string()
 }
 
 /// Returns a random integer in a range that includes both bounds.
