@@ -10,7 +10,7 @@ use hyperscale_locust::{
     EXIT_CODE_OF_FAILURES, FirstProcess, Invocation, LiveControl, Locustfile, Pace, PlanOptions,
     RunSettings,
 };
-use hyperscale_plan::{OwnVerdict, Plan, Policies, units};
+use hyperscale_plan::{OwnVerdict, Plan, units};
 use hyperscale_runner::Test;
 use hyperscale_runner::exit::Failure;
 

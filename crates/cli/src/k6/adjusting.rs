@@ -1,7 +1,6 @@
 //! Applies `--workflow`, `--threshold`, and `--smoke` to a script.
 
 use hyperscale_k6::{Dialect, Loaded, Script, leave_out_thresholds};
-use hyperscale_plan::Policies;
 use hyperscale_runner::exit::Failure;
 use hyperscale_yaml::Compiled;
 

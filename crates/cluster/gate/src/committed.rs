@@ -10,7 +10,6 @@
 
 use hyperscale_model::{EndStatus, JobId, ProposalId, Time};
 use hyperscale_results::stopped_by;
-use hyperscale_wire::decode_value;
 
 use crate::io::{Event, Output};
 use crate::state::{Applied, DirectionEnd, Entry};

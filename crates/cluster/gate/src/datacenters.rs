@@ -15,11 +15,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyperscale_api::{DatacenterView, Standing};
-use hyperscale_model::{DatacenterId, NodeId, Time};
+use hyperscale_model::{DatacenterHealth, DatacenterId, NodeId, Time};
 use hyperscale_resilience::{BreakerConfig, Breakers};
 use hyperscale_wire::{DatacenterStatus, ReachedLeader};
 
-use self::health::{health_of, is_idle, placement_health};
+use self::health::{health_of, placement_health};
 pub(crate) use self::names::NodeNames;
 use self::outage::Outage;
 use crate::Gate;

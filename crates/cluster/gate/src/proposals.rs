@@ -4,7 +4,6 @@
 //! once they are committed. Proposing an entry twice has no effect, so a possibly lost entry is
 //! simply proposed again.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

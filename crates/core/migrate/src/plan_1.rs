@@ -194,11 +194,6 @@ fn template_object(pairs: &Value) -> Result<Value, ReadError> {
 }
 
 fn base64_of_hex(hex: &Value) -> Result<String, ReadError> {
-    let byte = |pair: &[u8]| match pair {
-        [_, _] => u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok(),
-        _ => None,
-    };
-    let bytes: Option<Vec<u8>> =
-        hex.as_str().and_then(|hex| hex.as_bytes().chunks(2).map(byte).collect());
+    let bytes = hex.as_str().and_then(|hex| const_hex::decode(hex).ok());
     bytes.map(|bytes| STANDARD.encode(bytes)).ok_or(ReadError::Field("bytes"))
 }

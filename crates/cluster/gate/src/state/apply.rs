@@ -11,8 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hyperscale_model::{
-    DatacenterId, EndStatus, Fence, Incarnation, JobId, NodeId, PartIndex, Verdict, WallTime,
-    WantedVoters,
+    DatacenterId, EndStatus, Fence, Incarnation, JobId, NodeId, PartIndex, WallTime, WantedVoters,
 };
 use hyperscale_results::{Annotation, AnnotationContent};
 use hyperscale_wire::StopMode;

@@ -168,8 +168,8 @@ fn only_a_single_sampler_gets_the_default_time_to_finish_after_the_duration() {
         plan(group)
     };
 
-    let short = import_plan(&timed_plan(1), None).text;
-    let long = import_plan(&timed_plan(2), None).text;
+    let short = import_plan(timed_plan(1), None).text;
+    let long = import_plan(timed_plan(2), None).text;
 
     assert!(!short.contains("graceful_stop"), "{short}");
     assert!(long.contains("graceful_stop: 1s"), "{long}");

@@ -94,6 +94,7 @@ fn elapsed_text(view: &LiveView) -> String {
 
 /// The running workflows; if there are none, the one that is about to start, or else the first.
 fn current_workflows(view: &LiveView) -> String {
+    let running = view.workflows.iter().filter(|(_, state)| state == "running");
     let running: Vec<String> = running.map(|(name, _)| plain(name)).collect();
     if !running.is_empty() {
         return format!("   {} ▸ running", running.join(", "));

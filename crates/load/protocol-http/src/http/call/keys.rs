@@ -21,7 +21,6 @@ use crate::http::call::{
     Submit,
 };
 use crate::http::options::RequestOptions;
-use crate::url_template::BaseUrl;
 
 /// The name of a key, and its value.
 type Key = (&'static str, JsonTemplate);
