@@ -188,8 +188,11 @@ fn find_word<'a>(code: &str, words: &[&'a str]) -> Option<&'a str> {
 #[test]
 fn plans_and_metrics_do_not_know_http() {
     for name in ["plan", "metrics"] {
-        for (module, code) in modules(name) {
-            assert_eq!(find_word(&code, &["http"]), None, "in {module} of `{name}`");
+        // The table of capabilities names the optional features, of which HTTP/3 is one.
+        for (module, code) in
+            modules(name).iter().filter(|(module, _)| *module != "crate::capabilities")
+        {
+            assert_eq!(find_word(code, &["http"]), None, "in {module} of `{name}`");
         }
     }
 }

@@ -51,7 +51,7 @@ pub struct ServerTime {
     pub max: Fixed,
 }
 
-/// The total time that requests spent in each phase, in seconds. Nodes before 0.2.0 omit it.
+/// The total time that requests spent in each phase, in seconds. Data from before 0.2.0 lacks it.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct PhaseTotals {
     /// Number of requests.

@@ -90,7 +90,7 @@ pub struct Plan {
     /// Settings for the whole job.
     pub run: RunSettings,
     /// The rules of the test's language.
-    #[serde(default, skip_serializing_if = "is_default")]
+    #[serde(default)]
     pub policies: Policies,
     /// What a worker must have to run the test.
     #[serde(default, skip_serializing_if = "Capabilities::is_empty")]

@@ -196,8 +196,8 @@ impl<'a> PeriodStats<'a> {
     }
 }
 
-/// The latencies of a step's successful requests. They are empty if a worker of an older release
-/// had failures, because such a worker does not report their latencies separately.
+/// The latencies of a step's successful requests. They are empty if the step had failures
+/// whose latencies were not recorded separately.
 pub(crate) fn known_success_latency(step: &StepStats<Histogram>) -> Histogram {
     let latency = step.success_latency();
     if latency.len() > step.outcomes[Outcome::Ok] { Histogram::new() } else { latency }

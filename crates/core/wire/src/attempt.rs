@@ -30,23 +30,18 @@ pub struct WorkerReport {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaves_in: Option<Duration>,
     /// The version of its software.
-    #[serde(default)]
     pub software: String,
     /// Its display name; empty if not reported.
-    #[serde(default)]
     pub name: String,
     /// The attempts that it knows of.
     pub attempts: Vec<AttemptReport>,
     /// Whether it is ready and makes progress.
-    #[serde(default)]
     pub health: OwnHealth,
     /// The plan features that the worker supports.
     pub capabilities: Capabilities,
     /// Identifies the worker's process, if other nodes can confirm its exit.
-    #[serde(default)]
     pub process: Option<ProcessIdentity>,
     /// The leader that it follows, if its lease has expired.
-    #[serde(default)]
     pub silent_leader: Option<(NodeId, Fence)>,
 }
 
@@ -67,20 +62,16 @@ pub struct AttemptReport {
     pub steered_at: Option<Duration>,
     /// The job time on the worker, once the attempt runs. A new leader takes the job time from
     /// this, not from its wall clock.
-    #[serde(default)]
     pub job_time: Option<Duration>,
     /// The exclusive end of its lease of unique rows, as last received.
     pub rows_until: u64,
     /// The lease end that it requests.
     pub rows_wanted: u64,
     /// The load time at which its arrival rate stops for a handover.
-    #[serde(default)]
     pub hands_over_at: Option<Duration>,
     /// Its utilization and progress.
-    #[serde(default)]
     pub usage: Usage,
     /// Set if the attempt draws from work pools.
-    #[serde(default)]
     pub draws: Option<DrawReport>,
 }
 
@@ -125,7 +116,6 @@ pub struct Assignment {
     pub iterations_done: u64,
     /// The load time up to which earlier attempts may have started iterations, if they may be ahead
     /// of this one: they received a pause late or never, or are still handing over.
-    #[serde(default)]
     pub load_sent: Duration,
     /// The iteration numbers from which its VUs continue, if their last attempt has reported them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -138,7 +128,6 @@ pub struct Assignment {
     /// Its lease of unique rows.
     pub rows: RowLease,
     /// The pause and scaling state of its load.
-    #[serde(default)]
     pub steering: LoadSteering,
     /// Values published by other workflows.
     pub context: Context,
@@ -189,7 +178,6 @@ pub struct AttemptSummary {
     /// The final number of its draws of unique rows, if that is known.
     pub draws_made: Option<u64>,
     /// As in [`DrawReport`]. Draws that were given back count as made.
-    #[serde(default)]
     pub gave_back: Option<(u64, u64)>,
 }
 

@@ -12,7 +12,6 @@ pub struct ProcessIdentity {
     /// Names the file that the process keeps locked. It is random, so it identifies the process.
     pub token: u64,
     /// Set if it runs on Kubernetes.
-    #[serde(default)]
     pub container: Option<Container>,
 }
 

@@ -38,7 +38,6 @@ pub struct Hello {
     /// Its advertised address, if it is a manager or a gate.
     pub address: Option<SocketAddr>,
     /// Ports on which its process listens.
-    #[serde(default)]
     pub ports: Vec<u16>,
     /// The sender's process, which the link adds when it sends the hello.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -8,9 +8,9 @@
 //!    checks with [`Message::is_allowed`] that the sender's role may send that message.
 //!
 //! Releases with the same protocol version share a cluster during an upgrade, and ledgers store some
-//! of these types. Fields and variants are encoded by name, so their serialized names must never
-//! change, and a new field needs a default. Receivers skip the fields and messages that they do not
-//! know. An addition that must not be skipped raises [`PROTOCOL_MIN`] and [`PROTOCOL_MAX`].
+//! of these types. Fields and variants are encoded by name, and receivers skip the fields and messages
+//! that they do not know. So a new field with a default keeps the version. Any other change raises
+//! [`PROTOCOL_MIN`] and [`PROTOCOL_MAX`], and a stored type then needs a conversion in `migrate`.
 //!
 //! This crate does no I/O, and does not know how a role reacts to a message. Its input comes from
 //! the network, so decoding limits sizes and nesting, and must never panic.

@@ -135,13 +135,10 @@ pub enum GateToManager {
         /// The gate's ID for the probe, echoed in the response.
         number: u64,
         /// Nodes that were removed from the datacenter.
-        #[serde(default)]
         removed: Vec<NodeId>,
         /// The desired voters of the datacenter, if the gates have committed any.
-        #[serde(default)]
         wanted: Option<WantedVoters>,
         /// The leader that the gate knows, if that has fallen silent.
-        #[serde(default)]
         silent_leader: Option<(NodeId, Fence)>,
     },
     /// A majority of gates has stored the metrics of these attempts.
@@ -362,12 +359,9 @@ pub enum ManagerToWorker {
         /// Attempts that the leader no longer knows: end and forget them.
         forget: Vec<AttemptId>,
         /// Attempts whose steering version is outdated.
-        #[serde(default)]
         steer: Vec<(AttemptId, LoadSteering)>,
         /// Attempts of a draining worker whose replacement is ready.
-        #[serde(default)]
         hand_over: Vec<AttemptId>,
-        #[serde(default)]
         orders: Orders,
     },
     /// This manager is the leader: send it a report.
@@ -393,7 +387,6 @@ pub enum ManagerToWorker {
         /// The position in the workflow's load at which it starts, pauses included.
         load_elapsed: Duration,
         /// Delay after the committed start; iterations due meanwhile count as dropped.
-        #[serde(default)]
         late: Duration,
     },
     /// Stop an attempt.

@@ -16,29 +16,22 @@ pub struct PeerStatus {
     /// Whether its ledger has been bootstrapped; if so, no node may bootstrap another.
     pub is_bootstrapped: bool,
     /// Datacenters that the gate cannot reach.
-    #[serde(default)]
     pub lost: Vec<DatacenterId>,
     /// Datacenters that the gate reaches, each with its leader.
-    #[serde(default)]
     pub reached: Vec<ReachedLeader>,
     /// The version of its software.
     pub software: String,
     /// Its display name; empty if not reported.
-    #[serde(default)]
     pub name: String,
     /// Whether the receiver was removed from the cluster and must stop.
-    #[serde(default)]
     pub is_removed: bool,
     /// Its overload state.
-    #[serde(default)]
     pub overload: OverloadState,
     /// Whether it is ready and makes progress.
-    #[serde(default)]
     pub health: OwnHealth,
     /// Its replication progress.
     pub progress: PeerProgress,
     /// Expiry of its certificate, if it is a gate.
-    #[serde(default)]
     pub certificate_ends: Option<WallTime>,
 }
 
@@ -63,16 +56,12 @@ pub struct DatacenterStatus {
     /// Orders the sender's statuses.
     pub version: Version,
     /// All managers, alive or not.
-    #[serde(default)]
     pub managers: u32,
     /// Managers that are alive and not overloaded.
-    #[serde(default)]
     pub managers_healthy: u32,
     /// The voters of its ledger, as far as the sender knows.
-    #[serde(default)]
     pub voters: BTreeSet<NodeId>,
     /// Parts that wait for cores.
-    #[serde(default)]
     pub queue: u32,
     /// Number of available workers.
     pub workers: u32,
@@ -82,20 +71,15 @@ pub struct DatacenterStatus {
     pub free_cores: u32,
     /// Its nodes: the sender first, then workers, at most [`NODES_LISTED_MAX`]. If the list is
     /// empty, the previous one still applies.
-    #[serde(default)]
     pub nodes: Vec<NodeStatus>,
     /// The capacity that jobs need.
-    #[serde(default)]
     pub demand: Demand,
     /// The highest backpressure that its leader puts on workers.
-    #[serde(default)]
     pub pressure: Pressure,
     /// Set if the sender reaches no majority of the managers. It lists the workers that have
     /// neither a lease nor any load.
-    #[serde(default)]
     pub stranded: Option<BTreeSet<NodeId>>,
     /// Its workers by their capabilities, without draining ones; `None` if the groups are too many.
-    #[serde(default)]
     pub worker_groups: Option<Vec<WorkerGroup>>,
 }
 
@@ -146,10 +130,8 @@ pub struct NodeStatus {
     /// The version of its software.
     pub software: String,
     /// Its display name; empty if not reported.
-    #[serde(default)]
     pub name: String,
     /// Its health and load.
-    #[serde(default)]
     pub load: NodeLoad,
 }
 

@@ -227,7 +227,7 @@ fn a_result_comes_back_as_it_was_and_a_damaged_one_is_noticed() {
     assert!(history.result(JobId::from_parts(1, 1)).unwrap().is_none());
     history.db().execute("UPDATE results SET json = replace(json, 'shop', 'shoe')", []).unwrap();
     assert!(matches!(history.result(job), Err(HistoryError::Damaged(of)) if of == job));
-    history.db().pragma_update(None, "user_version", 3).unwrap();
+    history.db().pragma_update(None, "user_version", HISTORY_FORMAT.version + 1).unwrap();
     assert!(matches!(History::open(&path), Err(HistoryError::Newer(_))));
 }
 

@@ -1,4 +1,4 @@
-//! Records and messages of each format, and of a later one.
+//! Records of each format and of a later one, and the messages between ledgers.
 //!
 //! `golden/format-N.txt` has bytes in hexadecimal: the store of node 1 of three, after the entries
 //! `a` and `b`, a snapshot, a change of leader, and `c` and `d`; and one message of each kind.
@@ -89,7 +89,7 @@ fn new_entries_name_their_release() {
 }
 
 #[test]
-fn messages_of_each_format_are_understood_and_others_are_reported() {
+fn known_messages_are_understood_and_others_are_reported() {
     let dropped = |message| {
         let store = Box::new(MemoryStore::default());
         let mut ledger = Ledger::open(LedgerConfig::new(NodeId(2)), store, 9, Time::ZERO).unwrap();
@@ -97,11 +97,10 @@ fn messages_of_each_format_are_understood_and_others_are_reported() {
         ledger.drain().any(|output| matches!(output, Output::Dropped { from: NodeId(1), .. }))
     };
 
-    for golden in [FORMAT_2, FORMAT_3] {
-        let messages: Vec<_> = lines(golden).filter(|(name, _)| *name == "message").collect();
-        assert_eq!(messages.len(), 11);
-        assert!(!messages.into_iter().any(|(_, message)| dropped(message)));
-    }
+    let messages: Vec<_> = lines(FORMAT_3).filter(|(name, _)| *name == "message").collect();
+
+    assert_eq!(messages.len(), 11);
+    assert!(!messages.into_iter().any(|(_, message)| dropped(message)));
     assert!(dropped(b"\x81\xa5Other\x90".to_vec()));
 }
 

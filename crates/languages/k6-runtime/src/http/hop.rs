@@ -155,7 +155,7 @@ impl<'a> HopCaller<'a> {
             && self.params.body_as != Some(BodyAs::Binary)
             && let Some(converted) = as_utf8(kept, &body)
         {
-            // k6 also replaces invalid bytes, so that alone is no difference.
+            // k6 also replaces invalid bytes, so that alone is not a difference.
             let differs = || converted != String::from_utf8_lossy(&body).as_bytes();
             self.host.note_difference(Difference::Charset, differs);
             return Body::Decoded(converted);

@@ -51,8 +51,8 @@ impl Settings {
     /// Warns if a script reads a variable that only a file has, and the files are not loaded.
     pub(crate) fn unloaded_dotenv_warning(&self, read: &BTreeSet<String>) -> Option<Notice> {
         let Dotenv::Offered(folder) = &self.dotenv else { return None };
-        // Password managers provide such files as pipes, which could block. A malformed file is no
-        // error here, because nobody has asked for it.
+        // Password managers provide such files as pipes, which could block. A malformed file is not an
+        // error here, because the user has not asked for it.
         let variables = self.read_unset_variables(folder, Path::is_file).ok()?;
 
         let name = variables.keys().find(|name| read.contains(*name))?;

@@ -303,9 +303,6 @@ fn the_planned_rate_is_compared_only_with_arrival_rate_workflows() {
         iteration_rates(&mixed),
         ["iterations 27.0/s", "rate workflows 17.0/s (planned 17.4/s)"]
     );
-
-    mixed.arrival_iteration_rate = None;
-    assert_eq!(iteration_rates(&mixed), ["iterations 27.0/s"]);
 }
 
 #[test]

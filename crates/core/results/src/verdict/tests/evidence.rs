@@ -737,6 +737,7 @@ fn a_request_of_a_script_can_take_a_minute() {
         let mut job = Job::healthy(STEADY, threshold, "").ended(0, 2, Outcome::Ok, 100);
         as_script(&mut job.plan);
         // In a test file, where k6's verdict does not apply.
+        job.plan.policies = Default::default();
         if let Action::Script(script) = &mut job.plan.workflows[1].steps[0].action {
             script.part = ScriptPart::Step;
         }
