@@ -33,7 +33,7 @@ def note(*what):
 def begin(self, seed, tasks):
     """The choices of a user must not depend on the order in which users run."""
     self.id, self.random, self.tasks_left = "user-" + uuid.uuid4().hex, random.Random(seed), tasks
-    self.own = {"X-User": self.id}
+    self.own = {"X-Tag": self.id}
     gevent.getcurrent().probed = self
     gevent.getcurrent().link(lambda _: self.environment.runner.send_message("done"))
     note("on_start", type(self).__name__)

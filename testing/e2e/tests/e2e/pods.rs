@@ -70,6 +70,8 @@ struct Cluster<'a> {
     apis: Vec<String>,
     hosts: BTreeMap<String, String>,
     starts: u8,
+    /// A token for all gates, which then have no local ones.
+    shared_token: Option<&'a str>,
 }
 
 impl<'a> Cluster<'a> {
@@ -78,7 +80,15 @@ impl<'a> Cluster<'a> {
         world.write("nsswitch.conf", "hosts: files\n");
         let port = free_addresses(1)[0].replace("127.0.0.1:", "");
         let (certificates, apis) = (world.certificates("local"), free_addresses(3));
-        Self { world, certificates, port, apis, hosts: BTreeMap::new(), starts: 1 }
+        Self {
+            world,
+            certificates,
+            port,
+            apis,
+            hosts: BTreeMap::new(),
+            starts: 1,
+            shared_token: None,
+        }
     }
 
     /// Lets names resolve to the current addresses.
@@ -99,6 +109,9 @@ impl<'a> Cluster<'a> {
         command.args([role, "--health", "127.0.0.1:0", "--log", "info", "--data-dir", &name]);
         command.args(["--listen", &format!("{ip}:{}", self.port), "--certs"]);
         command.arg(&self.certificates).args(more);
+        command.envs(
+            self.shared_token.map(|token| ("HYPERSCALE_TOKENS", format!("ops:admin:{token}"))),
+        );
         self.hosts.insert(name, ip);
         Pod::new(Process::start(&mut command))
     }
@@ -152,7 +165,14 @@ fn metric(pod: &Pod, name: &str) -> u64 {
 fn rolling_restarts_at_new_addresses_cost_no_load_and_no_watcher() {
     let world = World::new().on_all_cores();
     let target = world.target();
-    let mut cluster = Cluster::new(&world);
+    // A client behind the service cannot know which gate it reaches.
+    let token = "made-up-token-of-all-gates";
+    let get = |api: &str, path: &str| -> Option<serde_json::Value> {
+        let bearer = format!("Bearer {token}");
+        let (status, body) = try_http(api, "GET", path, &[("authorization", &bearer)], "").ok()?;
+        serde_json::from_str(&body).ok().filter(|_| status == 200)
+    };
+    let mut cluster = Cluster { shared_token: Some(token), ..Cluster::new(&world) };
     let (mut managers, mut gates) = (cluster.replicas("manager", 3), cluster.replicas("gate", 3));
     let workers = cluster.replicas("worker", 2);
     cluster.publish();
@@ -160,7 +180,7 @@ fn rolling_restarts_at_new_addresses_cost_no_load_and_no_watcher() {
     let service = Service::start(cluster.apis.clone());
     for api in &cluster.apis {
         until("the cores of both workers", WITHIN, || {
-            (get_json(api, "/api/v1/datacenters")?[0]["free_cores"] == 2).then_some(())
+            (get(api, "/api/v1/datacenters")?[0]["free_cores"] == 2).then_some(())
         });
     }
     let text = format!(
@@ -169,13 +189,12 @@ fn rolling_restarts_at_new_addresses_cost_no_load_and_no_watcher() {
         target.url("")
     );
     world.write("test.yaml", text);
-    let out = "json=summary.json";
-    let submit =
-        world.start(["submit", "test.yaml", "--watch", "--out", out, "--gate", &service.address]);
+    let submit = "submit test.yaml --watch --out json=summary.json --gate".split(' ');
+    let submit = world.start(submit.chain([service.address.as_str(), "--api-token", token]));
     target.until_counted(50);
-    let jobs = get_json(&cluster.apis[0], "/api/v1/jobs").unwrap();
+    let jobs = get(&cluster.apis[0], "/api/v1/jobs").unwrap();
     let (job, list) = (jobs[0]["job"].as_str().unwrap(), cluster.apis.join(","));
-    let watch = world.start(["watch", job, "--gate", &list]);
+    let watch = world.start(["watch", job, "--gate", &list, "--api-token", token]);
     target.until_counted(100);
 
     cluster.roll("manager", &mut managers, |manager| {
@@ -193,7 +212,7 @@ fn rolling_restarts_at_new_addresses_cost_no_load_and_no_watcher() {
         old.stop();
     }
     target.until_counted(target.counted().requests + 100);
-    world.run(["cancel", job, "--gate", &list]).expect(0);
+    world.run(["cancel", job, "--gate", &list, "--api-token", token]).expect(0);
 
     let ended = [submit.end(WITHIN), watch.end(WITHIN)];
     ended.iter().for_each(|ended| ended.expect(105));

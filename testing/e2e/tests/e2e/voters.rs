@@ -129,13 +129,14 @@ impl<'a> Cluster<'a> {
         assert_eq!(status, 204, "{response}");
     }
 
-    /// The runs with their results and notes. Retries while the gate responds with 503.
+    /// The runs with their results and notes. Retries while the gate responds with 503, or has not
+    /// replaced the token of the one that was killed.
     #[track_caller]
     fn history(&self, gate: &str) -> Value {
         let get = |path: &str| {
             until(&format!("{gate} answers {path}"), WITHIN, || {
                 let (status, body) = try_http(&self.apis[gate], "GET", path, &[], "").ok()?;
-                assert!([200, 503].contains(&status), "{gate} {path}: {status} {body}");
+                assert!([200, 401, 503].contains(&status), "{gate} {path}: {status} {body}");
                 (status == 200).then(|| serde_json::from_str::<Value>(&body).unwrap())
             })
         };
