@@ -92,8 +92,7 @@ pub enum Entry {
         #[serde(default)]
         returned: Option<WallTime>,
     },
-    /// A part was given up, and a new part continues its load in another datacenter. Only proposed
-    /// if all gates know this entry.
+    /// A part was given up, and a new part continues its load in another datacenter.
     PartContinued {
         job: JobId,
         fence: Fence,
@@ -194,8 +193,7 @@ pub enum Entry {
     CleanupAssigned { job: JobId, fence: Fence, to: DatacenterId, cleanup: Cleanup, at: WallTime },
     /// The director of a job has sent a command.
     Directed { job: JobId, command: DirectorCommand },
-    /// The director has been silent since its command `sequence`, so the job stops. Only proposed if
-    /// all gates know this entry.
+    /// The director has been silent since its command `sequence`, so the job stops.
     DirectorLost { job: JobId, fence: Fence, sequence: u64, at: WallTime },
     /// The tokens or the members of the cluster have changed.
     Admission { change: AdmissionChange, at: WallTime },
@@ -250,7 +248,7 @@ pub enum Loss {
     NoMajority,
     /// Its managers have a new ledger, which does not know the part.
     NewLedger,
-    /// It has no workers for the cleanup. Only proposed if all gates know this reason.
+    /// It has no workers for the cleanup.
     NoWorkers,
 }
 

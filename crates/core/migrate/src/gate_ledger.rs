@@ -54,3 +54,74 @@ fn convert_annotation(stored: &mut Value) -> Result<(), ReadError> {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use hyperscale_model::{JobId, WallTime};
+    use hyperscale_results::{AnnotationContent, ClientVerdict};
+
+    use super::*;
+    use crate::packed::record;
+
+    fn annotation(what: AnnotationContent) -> Value {
+        let job = JobId::from_parts(1, 1);
+        untyped(&Annotation { job, by: "ann".into(), at: WallTime(1), what }).unwrap()
+    }
+
+    fn note_and_verdict() -> [Value; 2] {
+        let verdict = ClientVerdict::worse("main.json", "it is slower");
+        let note = AnnotationContent::Note { at_ms: 7, text: verdict.event_text() };
+        [note, AnnotationContent::Verdict { at_ms: 7, verdict }].map(annotation)
+    }
+
+    fn entry(variant: &str, content: Value) -> Value {
+        record([("entry", record([(variant, content)]))])
+    }
+
+    #[test]
+    fn only_a_note_in_an_entry_without_a_format_becomes_a_verdict() {
+        let [note, verdict] = note_and_verdict();
+        let mut old = entry("Marked", note.clone());
+        let mut new = old.clone();
+        new.put("format", GATE_ENTRY_FORMAT.into());
+
+        convert_entry(&mut old).unwrap();
+        convert_entry(&mut new).unwrap();
+
+        assert_eq!(old["entry"]["Marked"], verdict);
+        assert_eq!(new["entry"]["Marked"], note);
+    }
+
+    #[test]
+    fn the_flag_for_an_inconclusive_job_replaces_its_verdict() {
+        for (flag, expected) in [(true, Verdict::Inconclusive), (false, Verdict::Passed)] {
+            let verdict = untyped(&Verdict::Passed).unwrap();
+            let ended = record([("verdict", verdict), ("is_inconclusive", flag.into())]);
+            let mut stored = entry("JobEnded", ended);
+
+            convert_entry(&mut stored).unwrap();
+
+            assert_eq!(
+                typed::<Verdict>(&stored["entry"]["JobEnded"]["verdict"]).unwrap(),
+                expected
+            );
+        }
+    }
+
+    #[test]
+    fn a_snapshot_gets_its_verdicts_and_the_histories_of_its_parts() {
+        let [note, verdict] = note_and_verdict();
+        let end = record([("gaps", Value::Array(Vec::new()))]);
+        let parts = [Value::Nil, end].map(|end| Value::Array(vec![record([]), end]));
+        let job = record([("parts", parts.to_vec().into())]);
+        let mut state = record([("jobs", record([("a", job)])), ("marks", vec![note].into())]);
+
+        convert_snapshot(&mut state).unwrap();
+
+        let end: BTreeMap<String, Vec<u8>> = typed(&state["jobs"]["a"]["parts"][1][1]).unwrap();
+        assert_eq!(Vec::from_iter(end.keys()), ["interrupted"]);
+        assert_eq!(state["annotations"], vec![verdict].into());
+    }
+}

@@ -1,8 +1,7 @@
 //! A compact encoding for tables that would not fit into a blob as JSON lines.
 //!
 //! Each row begins with one byte and separates its values with another. Neither occurs in UTF-8, so
-//! nothing is escaped, and a table is never larger than its CSV text. Releases that know only JSON
-//! lines refuse it.
+//! nothing is escaped, and a table is never larger than its CSV text.
 
 use std::str::Utf8Error;
 

@@ -578,6 +578,7 @@ fn a_gate_behind_a_proxy_with_tls_is_reached_by_https() {
     let submit = |certificates: &str| {
         let mut command = world.command();
         command.args(["submit", "test.yaml", "--watch", "--gate", &format!("https://{address}")]);
+        command.env("HYPERSCALE_TOKEN", hyperscale_testkit::local_token(&control.api).unwrap());
         Process::start(command.env("SSL_CERT_FILE", certificates)).end(WITHIN)
     };
 

@@ -168,7 +168,7 @@ fn credentials_of_steps_are_in_no_report_and_no_ping() {
     run_once(&world, &steps.each_ref().map(String::as_str));
 
     let report = std::fs::read_to_string(world.path("once.html")).unwrap();
-    assert!(!report.contains("hunter2") && report.contains(r#"password: \"***\", qos: 2"#));
+    assert!(!report.contains("hunter2") && report.contains("password: ***, qos: 2"));
     for url in &urls {
         let ping = world.run(["ping", url]);
         let shown = ping.stdout + &ping.stderr;

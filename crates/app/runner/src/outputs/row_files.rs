@@ -100,11 +100,9 @@ fn flags_for_result(result: &JobResult) -> Vec<&'static str> {
 /// Writes the file of `--out failures` as JSON Lines, and says how many requests it lacks.
 fn write_failure_log(out: &Out, result: &JobResult) -> Result<(), Failure> {
     // Workers send their failed requests only if the job was submitted with this setting.
-    // A gate that predates the setting ignores it when it reads the plan.
     if !result.plan.run.logs_failures {
         let message = format!(
-            "the job has not logged its failed requests; give {FAILURES_FLAG} to `run` or \
-             `submit`, and upgrade the gate if it is older than this command"
+            "the job has not logged its failed requests; give {FAILURES_FLAG} to `run` or `submit`"
         );
         return Err(Failure::invalid(message));
     }

@@ -29,8 +29,8 @@ struct Outputs {
 #[derive(Debug, thiserror::Error)]
 enum OpenError {
     /// This has no source, because the parser's error could quote a credential.
-    #[error("this worker does not know the job's sample outputs; upgrade it")]
-    UnknownSettings,
+    #[error("the settings of the job's sample outputs are invalid")]
+    InvalidSettings,
     #[error("a job can have at most {OUTPUTS_MAX} sample outputs")]
     TooMany,
     #[error(
@@ -51,7 +51,7 @@ impl SampleOutputs for Outputs {
     ) -> Result<Box<dyn SampleWriter>, Box<dyn std::error::Error + Send + Sync>> {
         // `settings` has the sample outputs of `--out`, which the client has sent with the job.
         let outputs: Vec<SampleOutput> =
-            serde_json::from_str(settings).map_err(|_unknown| OpenError::UnknownSettings)?;
+            serde_json::from_str(settings).map_err(|_invalid| OpenError::InvalidSettings)?;
         if outputs.len() > OUTPUTS_MAX {
             return Err(OpenError::TooMany.into());
         }

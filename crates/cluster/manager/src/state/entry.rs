@@ -20,7 +20,7 @@ pub enum Entry {
     /// A manager became the leader; the index of this entry is its fencing token within the epoch.
     LeaderStarted {
         node: NodeId,
-        /// Raises the ledger's epoch to this one. It is 0 unless all managers know this field.
+        /// Raises the ledger's epoch to this one.
         #[serde(default)]
         epoch: u64,
         /// The execution lease that it grants.
@@ -74,11 +74,10 @@ pub enum Entry {
         attempt: AttemptId,
         placement: Placement,
         /// Load time at which it takes over from the previous attempt, which may still be open.
-        /// Only proposed if all managers know this field.
         #[serde(default, rename = "relieves_at")]
         takes_over_at: Option<Duration>,
     },
-    /// New shards divide the rest of a shard's load. Only proposed if all managers know this entry.
+    /// New shards divide the rest of a shard's load.
     ShardSplit {
         /// The shard's last attempt, which may still be open.
         after: AttemptId,
@@ -86,7 +85,7 @@ pub enum Entry {
         at: Duration,
         into: Vec<Placement>,
     },
-    /// The part's deadline was extended. Only proposed if all managers know this entry.
+    /// The part's deadline was extended.
     DeadlineExtended {
         part: PartId,
         /// Number of earlier extensions.

@@ -64,9 +64,11 @@ fn without_trailing_digits(name: &str) -> &str {
     name.trim_end_matches(|c: char| c.is_ascii_digit())
 }
 
-/// Whether a name ends with the word `key`, as `X-Master-Key` does, and is not that of a record.
+/// Whether a name ends with the word `key`, as `X-Master-Key` does, and is not that of a record,
+/// or of a public key.
 fn is_access_key(name: &str) -> bool {
-    const OF_RECORDS: [&str; 9] = [
+    const OTHER_KINDS: [&str; 10] = [
+        "host",
         "idempotency",
         "sort",
         "partition",
@@ -78,7 +80,7 @@ fn is_access_key(name: &str) -> bool {
         "websocket",
     ];
     match &words(name)[..] {
-        [.., kind, last] => last == "key" && !OF_RECORDS.contains(&kind.as_str()),
+        [.., kind, last] => last == "key" && !OTHER_KINDS.contains(&kind.as_str()),
         _ => false,
     }
 }

@@ -103,3 +103,14 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_fingerprint_of_a_server_stays_visible() {
+    let mut redactor = Redactor::default();
+
+    redactor.learn_field("host_key", "SHA256:made-up-fingerprint");
+    redactor.learn_field("master_key", "made-up-credential");
+
+    let masked = redactor.mask("SHA256:made-up-fingerprint made-up-credential");
+    assert_eq!(masked, "SHA256:made-up-fingerprint ***");
+}

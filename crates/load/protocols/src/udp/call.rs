@@ -22,8 +22,6 @@ pub(crate) struct Call {
 
 impl Call {
     pub(super) fn read(keys: &Keys<'_>) -> Result<Self, PrepareError> {
-        // The address selects DTLS, because a worker that does not know DTLS would ignore a
-        // separate key and send clear text.
         let to = keys.text("to").unwrap_or_default();
         let dtls_address = to.strip_prefix("dtls://");
         let is_dtls = dtls_address.is_some();
