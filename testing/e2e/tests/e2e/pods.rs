@@ -109,9 +109,9 @@ impl<'a> Cluster<'a> {
         command.args([role, "--health", "127.0.0.1:0", "--log", "info", "--data-dir", &name]);
         command.args(["--listen", &format!("{ip}:{}", self.port), "--certs"]);
         command.arg(&self.certificates).args(more);
-        command.envs(
-            self.shared_token.map(|token| ("HYPERSCALE_TOKENS", format!("ops:admin:{token}"))),
-        );
+        if let Some(token) = self.shared_token.filter(|_| role == "gate") {
+            command.env("HYPERSCALE_TOKENS", format!("ops:admin:{token}"));
+        }
         self.hosts.insert(name, ip);
         Pod::new(Process::start(&mut command))
     }
