@@ -6,10 +6,12 @@ connections each tool opens, which requests they carry, and how they end.
 
 import argparse
 import tempfile
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
+from operator import call
 from pathlib import Path
 
 from ..campaign import Campaign, CaseResult
@@ -39,8 +41,10 @@ class Examiner:
 
         # The tools run side by side, so that a busy machine slows all of them alike.
         clients = self.clients_for(case)
-        with ThreadPoolExecutor(len(clients)) as pool:
-            runs = dict(zip(clients, pool.map(partial(self.run, case, folder), clients), strict=True))
+        with ExitStack() as servers, ThreadPoolExecutor(len(clients)) as pool:
+            # A server that is starting needs a core, so no tool runs until all servers are up.
+            starts = [self.prepare(case, folder, client, servers) for client in clients]
+            runs = dict(zip(clients, pool.map(call, starts), strict=True))
 
         result = CaseResult()
         result.counts[f"cases with {case.setup.value}"] += 1
@@ -62,11 +66,12 @@ class Examiner:
             clients += [Client.LOCUST, Client.LOCUSTFILE]
         return clients
 
-    def run(self, case: Case, case_folder: Path, client: Client) -> Run:
+    def prepare(self, case: Case, case_folder: Path, client: Client, servers: ExitStack) -> Callable[[], Run]:
         folder = case_folder / client.name.lower()
         folder.mkdir()
-        with self.servers.serve(case, folder) as target:
-            return run_client(self.programs, client.reference if self.is_self_check else client, case, target, folder)
+        target = servers.enter_context(self.servers.serve(case, folder))
+        tool = client.reference if self.is_self_check else client
+        return partial(run_client, self.programs, tool, case, target, folder)
 
 
 def find_problems(case: Case, client: Client, runs: dict[Client, Run]) -> list[str]:
@@ -120,5 +125,8 @@ def run(options: argparse.Namespace) -> bool:
             servers.start_tomcat()
 
         examiner = Examiner(cases, programs, servers, options.self_check)
-        campaign.run(list(cases), examiner.examine, options.at_once, stagger=1)
+        # Beside other cases, a tool would drop arrivals, and 150 workers of Apache would answer too late.
+        alone = [name for name, case in cases.items() if case.has_arrival_rate or case.setup is Setup.APACHE]
+        campaign.run([name for name in cases if name not in alone], examiner.examine, options.at_once, stagger=1)
+        campaign.run(alone, examiner.examine, at_once=1)
     return campaign.finish()
