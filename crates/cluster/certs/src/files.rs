@@ -9,15 +9,23 @@ use hyperscale_system::files;
 use crate::error::{CertError, disk};
 
 pub(crate) fn read_text(path: &Path) -> Result<String, CertError> {
-    hyperscale_charset::read(path).map_err(disk(path, "cannot read the file"))
+    hyperscale_charset::read(path).map_err(|error| unreadable(path, error))
 }
 
 pub(crate) fn read_if_exists(path: &Path) -> Result<Option<String>, CertError> {
     match hyperscale_charset::read(path) {
         Ok(text) => Ok(Some(text)),
         Err(error) if is_absent(&error) => Ok(None),
-        Err(error) => Err(disk(path, "cannot read the file")(error)),
+        Err(error) => Err(unreadable(path, error)),
     }
+}
+
+/// Bytes that are not text make a file invalid, like any other damage to its content.
+fn unreadable(path: &Path, error: io::Error) -> CertError {
+    if error.kind() == io::ErrorKind::InvalidData {
+        return CertError::Invalid(format!("{}: {error}", path.display()));
+    }
+    disk(path, "cannot read the file")(error)
 }
 
 /// The entries of a directory, which has none if it does not exist.
@@ -86,4 +94,18 @@ pub(crate) fn inherit_owner(path: &Path) {
 
 fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_is_not_text_is_invalid() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(file.path(), b"-----BEGIN\0").unwrap();
+
+        assert!(matches!(read_text(file.path()), Err(CertError::Invalid(_))));
+        assert!(matches!(read_if_exists(file.path()), Err(CertError::Invalid(_))));
+    }
 }
