@@ -263,7 +263,8 @@ struct RequestDefaults<'n> {
     /// The nodes of those two values, if the test has them.
     timeout_node: Option<&'n Node>,
     redirects_node: Option<&'n Node>,
-    sends_referer: bool,
+    referer: Option<&'n Node>,
+    pause_node: Option<&'n Node>,
     /// The client that requests imitate, such as `curl`.
     like: Option<&'n Node>,
     headers: Option<&'n Node>,
@@ -294,6 +295,8 @@ struct Compiler<'n> {
     defaults: RequestDefaults<'n>,
     /// The positions of the values in `defaults` that a step has inherited.
     used_values: BTreeSet<Span>,
+    /// The positions in `metrics` that a step records.
+    recorded_metrics: BTreeSet<usize>,
     inheriting_steps: credential_origins::InheritingSteps,
     /// Tags of all metrics.
     file_tags: Tags,
@@ -375,6 +378,7 @@ impl<'n> Compiler<'n> {
             replaced_targets: replaced_target::ReplacedTargets::default(),
             defaults: RequestDefaults::default(),
             used_values: BTreeSet::new(),
+            recorded_metrics: BTreeSet::new(),
             inheriting_steps: credential_origins::InheritingSteps::default(),
             file_tags: Tags::default(),
             blocks: BTreeMap::new(),

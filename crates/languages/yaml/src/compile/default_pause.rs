@@ -14,14 +14,23 @@ impl<'n> Compiler<'n> {
     }
 
     /// Returns the pause to insert after a step. A written pause that always runs replaces it.
-    pub(super) fn default_pause_between(&self, step: &Node, next: Option<&Node>) -> Option<Pause> {
-        let pause = self.defaults.pause?;
+    pub(super) fn default_pause_between(
+        &mut self,
+        step: &Node,
+        next: Option<&Node>,
+    ) -> Option<Pause> {
+        let node = self.defaults.pause_node?;
         let sends =
             Fields::of(step).iter().any(|(key, ..)| key == "parallel" || self.is_request(key));
         let is_replaced = next
             .map(Fields::of)
             .is_some_and(|next| next.get("pause").is_some() && next.get("when").is_none());
-        (sends && !is_replaced).then_some(pause)
+        if !sends || is_replaced {
+            return None;
+        }
+
+        self.used_values.insert(node.span);
+        self.defaults.pause
     }
 }
 

@@ -123,6 +123,7 @@ impl<'n> Compiler<'n> {
             self.collector.push_once(draft.note("declare it under `metrics`").link("metrics"));
             return None;
         };
+        self.recorded_metrics.insert(position);
         u16::try_from(position).ok().map(MetricIndex)
     }
 

@@ -206,7 +206,8 @@ impl<'n> Compiler<'n> {
         // Such a request neither sends the VU's cookies nor stores new ones.
         let ignores_cookies = self.read(fields.get("cookies"), Consts::bool) == Some(false);
 
-        let sends_referer = self.defaults.sends_referer;
+        let referer = self.own_or_default(None, self.defaults.referer);
+        let sends_referer = self.read(referer, Consts::bool) == Some(true);
         let stays_on_page = self.read(fields.get("page"), Consts::bool) == Some(false);
         RequestOptions { like, charset, ignores_cookies, cache, sends_referer, stays_on_page }
     }

@@ -31,8 +31,8 @@ impl<'n> Compiler<'n> {
         let redirects = fields.below("http").get("redirects");
         self.defaults.redirects =
             self.read_integer(redirects, 0, REDIRECTS_MAX).unwrap_or(REDIRECTS_DEFAULT);
-        self.defaults.sends_referer =
-            self.read(fields.below("http").get("referer"), Consts::bool) == Some(true);
+        self.defaults.referer = fields.below("http").get("referer");
+        self.defaults.pause_node = fields.get("pause");
         self.defaults.like = fields.below("http").get("like");
         self.defaults.headers = fields.get("headers");
         self.defaults.timeout_node = fields.get("timeout");

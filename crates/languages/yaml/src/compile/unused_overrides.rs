@@ -1,5 +1,7 @@
 //! Refuses the overrides that would have no effect, because the user relies on each of them.
 
+use hyperscale_plan::Metric;
+
 use super::Compiler;
 use super::fields::Fields;
 use super::overrides::{has_override, parse_value};
@@ -49,8 +51,14 @@ impl<'n> Compiler<'n> {
 
         let defaults = file.below("defaults");
         let http = defaults.below("http");
-        let options =
-            [(defaults, "auth"), (defaults, "timeout"), (http, "redirects"), (http, "like")];
+        let options = [
+            (defaults, "auth"),
+            (defaults, "timeout"),
+            (defaults, "pause"),
+            (http, "redirects"),
+            (http, "like"),
+            (http, "referer"),
+        ];
         for (section, name) in options {
             if let Some(node) = section.get(name) {
                 self.refuse_if_unused(node, &format!("no step inherits `{name}`"));
@@ -58,6 +66,16 @@ impl<'n> Compiler<'n> {
         }
         for (name, _, node) in defaults.below("headers").iter() {
             self.refuse_if_unused(node, &format!("no HTTP step inherits the header `{name}`"));
+        }
+
+        // A script can record a metric by its name.
+        for (name, _, node) in file.below("metrics").iter() {
+            let position = Metric::find(&self.metrics, name);
+            if self.scripts.is_empty()
+                && position.is_none_or(|it| !self.recorded_metrics.contains(&it))
+            {
+                self.refuse_if_unused(node, &format!("no step records the metric `{name}`"));
+            }
         }
 
         for (name, _, node) in file.below("env").iter() {

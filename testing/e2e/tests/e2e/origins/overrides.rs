@@ -36,6 +36,21 @@ fn a_header_on_the_command_line_replaces_the_credentials_of_the_test() {
 }
 
 #[test]
+fn a_default_or_a_metric_that_no_step_uses_is_refused() {
+    let world = World::new();
+    let api = site();
+    world.write("idle.yaml", format!("target: {}\n{}", api.url(), once("{ pause: 1ms }")));
+    let steps = "{ get: / }, { record: { sold: 1 } }";
+    world.write("busy.yaml", format!("target: {}\n{}", api.url(), once(steps)));
+    let sets = ["defaults.pause=1ms", "defaults.http.referer=true", "metrics.sold=counter"];
+
+    for set in sets {
+        run(&world, &format!("idle.yaml --set {set}")).refuses(104, &["has no effect"]);
+    }
+    run(&world, &format!("busy.yaml --set {}", sets.join(" --set "))).expect(0);
+}
+
+#[test]
 fn a_script_refuses_the_overrides_that_it_would_ignore() {
     let world = World::new();
     let old = site();
