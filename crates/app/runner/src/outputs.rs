@@ -10,6 +10,7 @@
 
 pub mod baseline;
 pub mod dashboard;
+mod earlier_files;
 pub mod files;
 pub mod history;
 pub mod keeping;

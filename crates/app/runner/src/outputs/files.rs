@@ -113,6 +113,11 @@ impl Out {
         (has_file && !self.is_stdout() && !is_device(&self.path)).then_some(&self.path)
     }
 
+    /// The file whose content it replaces. Streams of metrics append to theirs.
+    pub(super) fn replaced_file(&self) -> Option<&Path> {
+        self.file().filter(|_| !matches!(self.kind, Kind::Stream(_)))
+    }
+
     /// What messages call it.
     fn name(&self) -> String {
         let kind = match &self.kind {

@@ -38,6 +38,9 @@ pub fn outputs_for(
         outs.extend(path.map(|path| Out::of_script(flag, path)));
     }
     let outs = files::claim(outs, source)?;
+    if test.plan.uses_runtime(hyperscale_plan::RuntimeName::Locust) {
+        super::earlier_files::refuse_other_files(&outs)?;
+    }
 
     if outs.iter().any(|out| out.rows() == Some(&RowOutput::Failures)) {
         test.plan.run.logs_failures = true;

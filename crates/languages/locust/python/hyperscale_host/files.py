@@ -13,7 +13,8 @@ from .errors import is_own
 
 CSV_TABLES = "stats", "stats_history", "failures", "exceptions"
 # The starts of the tables and the reports of an earlier run, in lower case.
-REPORT_STARTS = b"type,name,", b"timestamp,user count,", b"method,name,error,", b"count,message,", b"<!doctype html"
+TABLE_STARTS = b"type,name,", b"timestamp,user count,", b"method,name,error,", b"count,message,"
+REPORT_STARTS = *TABLE_STARTS, b"<!doctype html", b"[]", b'[\n    {\n        "name":'
 START_BYTES = 64
 
 
@@ -32,11 +33,13 @@ class Inputs:
                 self.opened.add(os.path.abspath(os.fsdecode(path)))
 
     def so_far(self, locustfiles: Iterable[str], code_words: Iterable[str], parsed: Namespace) -> list[str]:
-        """Users open their files only under load, so the files that the code names count too."""
+        """Users open their files only under load, so the files that the code names count too. The code can also
+        compute a name, so Locust's own outputs may replace nothing but an earlier report."""
         folders = {Path.cwd(), *(Path(it).parent for it in locustfiles)}
         named = {os.path.abspath(folder / word) for folder in folders for word in code_words}
         # Listeners often name the reports and the log, to read them at the end.
-        unread = {os.path.abspath(it) for it in (parsed.logfile, json_file(parsed)) if it}
+        unread = {os.path.abspath(parsed.logfile)} if parsed.logfile else set()
+        named.update(path for _, path in outputs(parsed))
 
         was_watching, self.is_watching = self.is_watching, False
         named = {it for it in named - unread if os.path.isfile(it) and not is_report(it)}
@@ -47,7 +50,8 @@ class Inputs:
 def is_report(path: str) -> bool:
     try:
         with open(path, "rb") as file:
-            return file.read(START_BYTES).lstrip().lower().startswith(REPORT_STARTS)
+            start = file.read(START_BYTES).lstrip().lower()
+        return not start or start.startswith(REPORT_STARTS)
     except PermissionError:
         return False
 

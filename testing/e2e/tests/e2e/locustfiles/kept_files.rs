@@ -13,6 +13,7 @@ class Shopper(HttpUser):
     @task
     def buy(self):
         self.client.get(open('paths.txt').read())
+        open('-'.join(['late', 'run']) + '_stats.csv').read()
 @events.quit.add_listener
 def check(**_):
     os.path.exists('new_stats.csv')
@@ -23,7 +24,12 @@ def check(**_):
 fn an_output_that_is_an_input_is_refused_and_an_earlier_report_is_not() {
     let (world, target) = (World::new(), Recorder::start());
     write(&world, CODE);
-    let inputs = [("test/helper.py", "A = 1"), ("old-run_stats.csv", "rows"), ("paths.txt", "/a")];
+    let inputs = [
+        ("test/helper.py", "A = 1"),
+        ("old-run_stats.csv", "rows"),
+        ("late-run_stats.csv", "rows"),
+        ("paths.txt", "/a"),
+    ];
     for (name, content) in inputs {
         world.write(name, content);
     }
@@ -34,6 +40,9 @@ fn an_output_that_is_an_input_is_refused_and_an_earlier_report_is_not() {
 
     for flags in [
         "--csv old-run",
+        "--csv late-run",
+        "--out csv=late-run_stats.csv",
+        "--out requests=late-run_stats.csv",
         "--html paths.txt",
         "--html test/locustfile.py",
         "--logfile test/helper.py",
@@ -47,8 +56,13 @@ fn an_output_that_is_an_input_is_refused_and_an_earlier_report_is_not() {
         assert_eq!(world.read(name), content);
     }
 
-    run("--csv new").expect(0);
-    run("--csv new").expect(0);
+    let mut flags = "--csv new --html new.html --json-file new -o failures=f.jsonl".to_owned();
+    for kind in "json csv steps stages errors html junit markdown requests k6-csv".split(' ') {
+        flags += &format!(" -o {kind}={kind}.out");
+    }
+    flags += " -o k6-json=samples.json.gz";
+    run(&flags).expect(0);
+    run(&flags).expect(0);
 }
 
 #[needs("locust")]
