@@ -8,7 +8,12 @@ use hyperscale_system::files;
 
 use crate::error::{CertError, disk};
 
-pub(crate) fn read_text(path: &Path) -> Result<String, CertError> {
+/// Reads a certificate or a key.
+///
+/// # Errors
+///
+/// If the file cannot be read, or is not text.
+pub fn read_text(path: &Path) -> Result<String, CertError> {
     hyperscale_charset::read(path).map_err(|error| unreadable(path, error))
 }
 

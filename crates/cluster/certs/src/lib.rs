@@ -25,6 +25,7 @@ mod rotation;
 mod seal;
 mod subject;
 
+pub use crate::files::read_text;
 pub use authority::{
     CLUSTER_KEY_FILE, NODE_DNS_NAME, NODE_URI_SCHEME, REVOKED_FILE, check_name, fingerprint,
     make_authority, make_node,

@@ -25,7 +25,7 @@ pub(crate) struct Pem {
 impl Pem {
     pub(crate) fn read(directory: &Path, name: &str) -> Result<Self, NodeError> {
         let path = directory.join(name);
-        let text = hyperscale_charset::read(&path).map_err(disk(&path, "cannot read the file"))?;
+        let text = hyperscale_certs::read_text(&path)?;
         Ok(Self { path, text })
     }
 

@@ -56,11 +56,11 @@ fn an_output_that_is_an_input_is_refused_and_an_earlier_report_is_not() {
         assert_eq!(world.read(name), content);
     }
 
-    let mut flags = "--csv new --html new.html --json-file new -o failures=f.jsonl".to_owned();
+    let mut flags = "--csv new --html new.html --json-file new --out failures=f.jsonl".to_owned();
     for kind in "json csv steps stages errors html junit markdown requests k6-csv".split(' ') {
-        flags += &format!(" -o {kind}={kind}.out");
+        flags += &format!(" --out {kind}={kind}.out");
     }
-    flags += " -o k6-json=samples.json.gz";
+    flags += " --out k6-json=samples.json.gz";
     run(&flags).expect(0);
     run(&flags).expect(0);
 }
