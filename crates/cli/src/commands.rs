@@ -109,7 +109,9 @@ pub(crate) enum Command {
     /// Show or export the results of a finished run
     #[command(after_help = "Examples:
   hyperscale results job_01m8a17v99eebbzvsdzyjrxshv
-  hyperscale results job_01m8a17v99eebbzvsdzyjrxshv --out html=report.html --out junit=report.xml")]
+  hyperscale results job_01m8a17v99eebbzvsdzyjrxshv --out html=report.html --out junit=report.xml
+  hyperscale results last --out record=run.record
+  hyperscale results run.record")]
     Results(WatchArgs),
     /// Compare two runs and show the significant changes
     Compare(compare::CompareArgs),

@@ -1,9 +1,10 @@
 //! Comparisons of builds whose differences are known.
 
+use hyperscale_analysis::compare::{ComparedRun, Comparison, compare};
 use hyperscale_model::{JobId, SplitMix};
 use hyperscale_plan::{Aggregate, BuiltIn, Threshold, Unit};
 use hyperscale_results::JobResult;
-use hyperscale_results::compare::{ComparedRun, Comparison, compare};
+use hyperscale_wording::comparison_text;
 
 use crate::draw::{self, Draw as _};
 use crate::run::run;
@@ -136,8 +137,11 @@ pub(crate) fn case(seed: u64) -> Case<2> {
     });
 
     let passes = |it: &Comparison| !it.is_worse && it.inconclusive.is_none();
-    let shown =
-        if passes(&worse) { format!("{change}: {}", worse.in_words()) } else { equal.in_words() };
+    let shown = if passes(&worse) {
+        format!("{change}: {}", comparison_text(&worse))
+    } else {
+        comparison_text(&equal)
+    };
     let text = format!("{rate:.0}/s for {seconds} s, spread {:.2}; {shown}", build.target.spread);
     Case { misses: [passes(&worse), !passes(&equal)], text }
 }

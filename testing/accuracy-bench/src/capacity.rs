@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use hyperscale_analysis::{OverloadMonitor, conclude_trial};
 use hyperscale_model::{JobId, SplitMix};
 use hyperscale_plan::{
     Action, Aggregate, BuiltIn, Comparison, Load, Pause, Plan, Search, SearchEnd, Step, Threshold,
     TrialTemplate,
 };
-use hyperscale_results::{Capacity, OverloadMonitor, conclude_trial};
+use hyperscale_results::Capacity;
 
 use crate::draw::{self, Draw as _};
 use crate::run::{Log, run};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Account, CheckIndex, DatacenterMetrics, FlowMetric, Histogram, MetricKind, Phases, Point,
-    Recorder, Sample, SeriesKey, Stats, StepIndex, Unit, evaluate,
+    Account, CheckIndex, DatacenterMetrics, FlowMetric, Histogram, MetricKind, Phases, Recorder,
+    Sample, SeriesKey, Stats, StepIndex, Unit, evaluate,
 };
 use hyperscale_model::{EndStatus, JobId, Outcome, Verdict, WorkflowIndex};
 use hyperscale_plan::{
@@ -12,8 +12,8 @@ use hyperscale_plan::{
     StepName, Threshold, Workflow,
 };
 use hyperscale_results::{
-    AccountView, EventRecord, GeneratorSaturation, JobResult, RESULT_FORMAT, SeriesPoint, Summary,
-    SummaryInput, ThresholdView,
+    AccountView, EventRecord, JobResult, MeasuredJob, RESULT_FORMAT, SeriesPoint, Summary,
+    ThresholdView,
 };
 
 use crate::run::{Iteration, Log, Request, TIMEOUT};
@@ -178,17 +178,6 @@ fn series(target: &Target, log: &Log, is_by_start: bool) -> Vec<SeriesPoint> {
     points
 }
 
-fn saturation(series: &[SeriesPoint]) -> GeneratorSaturation {
-    let mut windows = Vec::new();
-    for stored in series {
-        let stats = Stats { lag: stored.stats.lag.clone(), ..Stats::default() };
-        let SeriesPoint { vus, busiest_core, strain, length_ms, .. } = *stored;
-        let point = Point { stats, shift: None, vus, busiest_core, strain };
-        windows.push((Duration::from_millis(length_ms), point));
-    }
-    GeneratorSaturation::of(windows.iter().map(|(length, point)| (*length, point)))
-}
-
 /// The result of a job, with its conclusions.
 pub(crate) fn result(target: &Target, plan: Plan, log: &Log, job: JobId) -> JobResult {
     let by_end = series(target, log, false);
@@ -213,28 +202,22 @@ pub(crate) fn result(target: &Target, plan: Plan, log: &Log, job: JobId) -> JobR
         let account = Account { planned: done, done, iterations: done, ..Account::default() };
         AccountView::new(&plan, workflow, &account)
     });
-    let summary = Summary::build(SummaryInput {
-        job,
-        plan: &plan,
-        status: &match log.stopped {
-            Some(_) => EndStatus::Cancelled { by: "local".to_owned() },
-            None => EndStatus::Completed,
-        },
+    let summary = Summary {
         verdict: Verdict::Passed,
-        inconclusive: None,
-        account: &account.collect::<Vec<_>>(),
-        thresholds: &thresholds,
-        gaps: &[],
-        rows: &[],
-        late_requests: 0,
-        is_incomplete: false,
-        duration,
-        running: &[],
-        stats: &figures,
-        datacenters: &[],
-        busiest_core: 100,
-        limited: saturation(&by_end),
-    });
+        account: account.collect(),
+        thresholds,
+        ..Summary::of_metrics(MeasuredJob {
+            job,
+            plan: &plan,
+            status: &match log.stopped {
+                Some(_) => EndStatus::Cancelled { by: "local".to_owned() },
+                None => EndStatus::Completed,
+            },
+            stats: &figures,
+            duration,
+            running: &[],
+        })
+    };
     let stop =
         log.stopped.map(|at| EventRecord::new(1, (at * 1e3) as u64, "stopping", String::new()));
     let mut result = JobResult {
@@ -254,8 +237,9 @@ pub(crate) fn result(target: &Target, plan: Plan, log: &Log, job: JobId) -> JobR
         screenshots: Vec::new(),
         saved_rows: Vec::new(),
         script_totals: Vec::new(),
+        record: None,
         failing_trial: None,
     };
-    result.add_analysis(&series(target, log, true), &[], &log.scraped);
+    hyperscale_analysis::add_analysis(&mut result, &series(target, log, true), &[], &log.scraped);
     result
 }

@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::time::Duration;
 
+use hyperscale_analysis::TrialProgress;
 use hyperscale_metrics::{Reading, Scraped};
 use hyperscale_plan::{Action, Pause, Plan, Workflow};
-use hyperscale_results::TrialProgress;
 
 use crate::target::{Response, Target};
 

@@ -8,9 +8,10 @@ mod single_rule;
 
 use std::fmt;
 
+use hyperscale_analysis::max_missing;
 use hyperscale_model::{Time, Verdict};
 use hyperscale_plan::{DatacenterFilter, Threshold};
-use hyperscale_results::{JobResult, max_missing};
+use hyperscale_results::JobResult;
 
 use self::case::{Case, CaseRun};
 use self::margin::{fails_clearly, fails_with_less_load, is_healthy};

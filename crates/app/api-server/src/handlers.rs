@@ -247,8 +247,7 @@ fn withhold_saved_values(result: &mut Arc<JobResult>, caller: &Caller) {
     }
 
     for batch in Arc::make_mut(result).saved_rows.iter_mut().filter(|batch| batch.has_values()) {
-        batch.lines.clear();
-        batch.is_withheld = true;
+        batch.withhold();
     }
 }
 

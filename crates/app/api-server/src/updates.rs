@@ -119,7 +119,9 @@ impl Api {
             encoded.extend(delta.plan.iter().map(|plan| self.sse_event(job, "plan", plan)));
             encoded
                 .extend(delta.windows.iter().map(|window| self.sse_event(job, "window", window)));
-            encoded.extend(delta.target.iter().map(|target| self.sse_event(job, "target", target)));
+            encoded.extend(delta.target.iter().map(|target| {
+                self.sse_event(job, "target", &hyperscale_report::OrderedCharts::of(target, &[]))
+            }));
         }
 
         for event in events {

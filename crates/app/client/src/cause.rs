@@ -100,9 +100,12 @@ impl UnreachableCause {
             (_, FailureKind::Refused) => Self::NotListeningRemotely { port: origin.port },
             (_, FailureKind::UnknownAuthority) => Self::UnknownCa,
             (Outcome::Dns, _) => Self::Unresolved(message),
-            (Outcome::Connect, FailureKind::Other | FailureKind::Unsent(Unsent::NoRoute)) => {
-                Self::NoResponse(message)
-            }
+            (
+                Outcome::Connect,
+                FailureKind::Other
+                | FailureKind::ConnectTimeout
+                | FailureKind::Unsent(Unsent::NoRoute),
+            ) => Self::NoResponse(message),
             _ => Self::Other(message),
         }
     }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use hyperscale_analysis::compare::{Comparison, Tolerance};
 use hyperscale_api::{Page, Query};
 use hyperscale_model::JobId;
 use hyperscale_results::JobResult;
-use hyperscale_results::compare::{Comparison, Tolerance};
 use url::form_urlencoded::Serializer;
 
 use crate::{Api, ApiError};

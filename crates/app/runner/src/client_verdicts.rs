@@ -1,10 +1,11 @@
 //! Finds out what a locustfile or a script says about its test.
 
+use hyperscale_analysis::max_missing;
 use hyperscale_k6::ScriptFailures;
 use hyperscale_locust::{EXIT_CODE_OF_FAILURES, ShapeEnd};
 use hyperscale_metrics::FlowMetric;
 use hyperscale_model::Abort;
-use hyperscale_results::{ClientVerdict, JobResult, RunStatus, Summary, max_missing};
+use hyperscale_results::{ClientVerdict, JobResult, RunStatus, Summary};
 
 use crate::exit_rules::{LocustEnd, is_normal_stop_in_locust};
 use crate::locust::{LocustCommand, MasterEnd};

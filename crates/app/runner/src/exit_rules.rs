@@ -3,10 +3,10 @@
 #[cfg(test)]
 mod tests;
 
+use hyperscale_analysis::{has_lost_own_load, is_inconclusive_only_by_target, max_missing};
 use hyperscale_model::{Abort, FailureKind, Verdict};
 use hyperscale_results::{
     ClientVerdict, Conclusion, JobResult, RunStatus, Summary, ToolExit, is_implicit_threshold,
-    max_missing,
 };
 
 use crate::exit::Exit;
@@ -88,7 +88,7 @@ fn as_in_k6(own: Exit, JobResult { plan, summary, .. }: &JobResult) -> Exit {
 
     match (own, summary.status) {
         // k6 passes a test that has missed load only because the target was too slow.
-        _ if summary.is_inconclusive_only_by_target(max_missing(plan)) => Exit::Passed,
+        _ if is_inconclusive_only_by_target(summary, max_missing(plan)) => Exit::Passed,
         // k6 evaluates thresholds last, so any other cause takes precedence.
         (Exit::ThresholdFailed, RunStatus::Cancelled) => Exit::Interrupted,
         (Exit::ThresholdFailed, RunStatus::Completed) if is_marked_failed => Exit::MarkedFailed,
@@ -107,7 +107,7 @@ fn as_in_locust(own: Exit, JobResult { plan, summary, .. }: &JobResult, end: Loc
     let may_have_own_end = !plan.policies.runs_until_stopped
         || (plan.policies.needs_director && !end.has_endless_shape);
     // These are load or metrics that the generator or the cluster has lost, and not the target.
-    let has_own_losses = summary.has_lost_own_load(max_missing(plan));
+    let has_own_losses = has_lost_own_load(summary, max_missing(plan));
 
     match end.code {
         // Doubt about the locustfile's verdict does not excuse a failed threshold.

@@ -6,8 +6,8 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
+use hyperscale_analysis::compare::ComparedRun;
 use hyperscale_migrate::ReadError;
-use hyperscale_results::compare::ComparedRun;
 use hyperscale_results::{JobResult, Latency, SUMMARY_SCHEMA, Summary};
 use hyperscale_system::files::open_input;
 use serde::Deserialize;

@@ -9,16 +9,17 @@ mod trial;
 
 use std::time::Duration;
 
+use hyperscale_analysis::conclude_trial;
 use hyperscale_client::Api;
 use hyperscale_locust::Locustfile;
 use hyperscale_model::{FailureKind, JobId};
 use hyperscale_plan::{Order, Search, SearchEnd, SearchState, TrialKind, TrialTemplate};
-use hyperscale_results::{JobResult, conclude_trial, exact_rate, job_time, plain, trial_text};
+use hyperscale_results::{JobResult, job_time, plain};
+use hyperscale_wording::{exact_rate, trial_text};
 use hyperscale_yaml::Compiled;
 use tokio::time::{Instant, sleep_until};
 
-use self::findings::SearchFindings;
-use self::findings::{interrupted, out_of_time};
+use self::findings::{SearchFindings, interrupted, out_of_time};
 use self::trial::{CancelReason, fetch_result, watch_trial};
 use crate::exit::Failure;
 use crate::exit_rules::{ExitRules, exit_of};

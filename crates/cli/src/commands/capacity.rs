@@ -14,7 +14,7 @@ use clap::parser::ValueSource;
 use hyperscale_plan::{
     IterationSteps, Plan, Search, SearchTime, TrialTemplate, UnitError, VuLimit,
 };
-use hyperscale_results::{duration, exact_rate, plain, pluralize, threshold_label};
+use hyperscale_results::{duration, plain, pluralize, threshold_label};
 use hyperscale_runner::ending::RunOptions;
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_runner::outputs::files;
@@ -23,6 +23,7 @@ use hyperscale_runner::own_nodes::RunLocation;
 use hyperscale_runner::reach;
 use hyperscale_runner::reach::Checker;
 use hyperscale_runner::search::{Searcher, minutes};
+use hyperscale_wording::exact_rate;
 use hyperscale_yaml::Compiled;
 
 use crate::console::print::say;

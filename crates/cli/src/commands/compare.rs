@@ -2,9 +2,9 @@
 
 use std::path::{MAIN_SEPARATOR, Path};
 
+use hyperscale_analysis::compare::{Comparison, Tolerance, compare_with_runs};
 use hyperscale_api::{Page, Query, Run};
 use hyperscale_model::JobId;
-use hyperscale_results::compare::{Comparison, Tolerance, compare_with_runs};
 use hyperscale_results::{RunOutcome, plain};
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_runner::gate::api_failure;
@@ -89,12 +89,14 @@ impl CompareArgs {
 
 pub(crate) async fn compare(args: CompareArgs) -> Result<Exit, Failure> {
     let mut comparison = compare_runs(&args).await?;
-    hyperscale_results::compare::accept(&mut comparison, &args.accept.accept);
+    hyperscale_analysis::compare::accept(&mut comparison, &args.accept.accept);
 
     if args.output == "json" {
         print_json(&comparison)?;
     } else {
-        comparison.in_words().lines().try_for_each(|line| print(&plain(line)))?;
+        hyperscale_wording::comparison_text(&comparison)
+            .lines()
+            .try_for_each(|line| print(&plain(line)))?;
     }
 
     Ok(match comparison {

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::builder::FalseyValueParser;
+use hyperscale_analysis::compare::{MismatchKind, Tolerance};
 use hyperscale_plan::{ComparisonTerms, Plan};
-use hyperscale_results::compare::{MismatchKind, Tolerance};
 use hyperscale_runner::exit::Failure;
 use hyperscale_runner::frontend::{ProgressStyle, ViewOptions};
 use hyperscale_runner::outputs::baseline::{Baseline, BaselineOptions};

@@ -24,6 +24,7 @@ mod missing_browser;
 #[cfg(unix)]
 mod node_commands;
 #[cfg(unix)]
+mod records;
 mod redirection;
 mod releases;
 #[cfg(unix)]

@@ -80,12 +80,14 @@ fn a_group_uses_only_the_groups_below_it_in_the_picture() {
 }
 
 #[test]
-fn in_the_cluster_only_node_uses_more_than_the_core() {
+fn in_the_cluster_only_node_uses_more_than_the_core_and_the_analysis() {
     let groups = groups();
     let graph = dependencies();
 
     for name in groups.keys().filter(|name| groups[*name] == "cluster" && *name != "node") {
-        let is_allowed = |used: &&str| ["cluster", "core"].contains(&groups[*used].as_str());
+        let is_allowed = |used: &&str| {
+            ["cluster", "analysis", "wording", "core"].contains(&groups[*used].as_str())
+        };
         let outside = reachable(&graph, name).into_iter().find(|used| !is_allowed(used));
 
         assert_eq!(outside, None, "`{name}`");

@@ -25,9 +25,9 @@
 //! | Store the plan on a majority of gates | `blob_replication` |
 //! | Commit the job, which determines its owner | `proposals`, `state`, `committed` |
 //! | Offer each datacenter its part, and start the parts | `owner::parts`, `owner::decide` |
-//! | Merge and replicate the metrics | `owner::batches`, `statistics`, `replicas` |
+//! | Merge and replicate the metrics | `owner::batches`, `replicas` |
 //! | Take over the job if its owner is lost | `sessions`, `replicas::takeover` |
-//! | Compute the verdict, and commit the end | `owner::ending`, `owner::result` |
+//! | Have its record judged, and commit the end | `owner::record`, `owner::result`, `owner::ending` |
 //! | Keep the result on a majority of gates | `owner::publishing`, `ended` |
 
 #![warn(clippy::wildcard_enum_match_arm)]
@@ -54,7 +54,6 @@ mod owner;
 mod plan_error;
 mod proposals;
 mod quota;
-mod rates;
 mod removal;
 mod replicas;
 mod reply;
@@ -67,7 +66,6 @@ mod seal;
 mod serving;
 mod sessions;
 pub mod state;
-mod statistics;
 mod steering;
 mod submission;
 mod task;

@@ -8,9 +8,8 @@
 //! | Offer, start, stop, and give up its parts | `parts`, `decide`, `commands`, `loss`, `best_effort`, `attachments` |
 //! | Process what the datacenters send | `reports`, `report_events`, `batches`, `last_active` |
 //! | Keep the datacenters in step | `datacenter_sync`, `work_pools` |
-//! | Evaluate thresholds | `thresholds`, `periods`, `final_metrics` |
 //! | Serve watchers and outputs | `live_view`, `charts`, `export` |
-//! | Collect the facts for the timeline | `facts` |
+//! | Collect the record, which the analysis judges | `record`, `periods` |
 //! | End the job | `director`, `cleanup`, `ending`, `result`, `publishing` |
 
 mod attachments;
@@ -24,22 +23,18 @@ mod decide;
 mod director;
 mod ending;
 mod export;
-mod facts;
-mod final_metrics;
-mod iteration_counters;
 mod last_active;
 mod live_view;
 mod loading;
 mod loss;
-mod lost_rows;
 mod parts;
 mod periods;
 mod placement_notes;
 mod publishing;
+mod record;
 mod report_events;
 mod reports;
 mod result;
-mod thresholds;
 mod work_pools;
 
 use std::borrow::Cow;
@@ -47,13 +42,15 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyperscale_analysis::{RateTracker, RecentSummaries};
 use hyperscale_model::{
     BlobHash, Fence, JobClock, JobId, NodeId, PartId, PartIndex, ProgressSeq, Time, WorkflowIndex,
 };
 use hyperscale_plan::{Plan, Secrets};
-use hyperscale_results::{EventRecord, ThresholdView};
+use hyperscale_record::{Statistics, ThresholdHistory};
+use hyperscale_results::{EventRecord, ThresholdView, millis};
 use hyperscale_wire::{
-    GateToManager, PartReport, PartResult, ReplicaPosition, RowsUsed, StoredProgress, WorkflowState,
+    GateToManager, PartReport, PartResult, ReplicaPosition, StoredProgress, WorkflowState,
 };
 
 use self::attachments::MissingAttachments;
@@ -62,10 +59,8 @@ use self::export::Exporting;
 use self::publishing::Ending;
 use crate::Gate;
 use crate::plan_error::PlanUnavailable;
-use crate::rates::RateTracker;
 use crate::replicas::{Change, Checkpoint, Replication, keep_event};
-use crate::state::{Job, Loss};
-use crate::statistics::Statistics;
+use crate::state::Loss;
 use crate::watching::{WatchRequest, Watcher};
 
 /// Kind of the event for a workflow's end in one datacenter.
@@ -82,13 +77,13 @@ pub(crate) struct OwnedJob {
     secrets: Secrets,
     statistics: Statistics,
     rates: RateTracker,
+    recent: RecentSummaries,
     /// Additions to metrics, events, and reports since the last checkpoint.
     changes: Vec<Change>,
     pub(crate) replication: Replication,
     parts: Vec<PartProgress>,
-    /// Job time since which each threshold has been failing.
-    failing_since: Vec<Option<Duration>>,
     thresholds: Vec<ThresholdView>,
+    threshold_history: Vec<ThresholdHistory>,
     events: VecDeque<EventRecord>,
     last_event: u64,
     /// Number of load changes that already have an event.
@@ -107,8 +102,6 @@ pub(crate) struct OwnedJob {
     director_silent_since: Time,
     exporting: Exporting,
     missing_attachments: MissingAttachments,
-    /// Only set in the copy from which an interim result is computed: why its metrics end early.
-    cut_short: Option<String>,
     pub(crate) ending: Option<Ending>,
 }
 
@@ -200,6 +193,12 @@ impl OwnedJob {
     /// The latest report of a part.
     pub(crate) fn report(&self, part: usize) -> Option<&PartReport> {
         self.parts.get(part)?.report.as_ref()
+    }
+
+    /// The job's deadline, plus the largest total extension that a datacenter has granted.
+    fn deadline(&self) -> Duration {
+        let granted = self.reports().map(|report| report.scheduling.deadline_extension());
+        self.plan.run.deadline + granted.max().unwrap_or(Duration::ZERO)
     }
 
     fn note_advance(&mut self, now: Time, part: PartIndex) {
@@ -320,19 +319,6 @@ impl OwnedJob {
             self.add_job_event(at, kind, text);
         }
     }
-
-    /// The use of unique rows in all parts, from their ends or else from their latest reports.
-    fn rows(&self, job: &Job) -> Vec<RowsUsed> {
-        self.parts
-            .iter()
-            .zip(&job.parts)
-            .flat_map(|(progress, (_, end))| match (end, &progress.report) {
-                (Some(end), _) => end.rows.clone(),
-                (None, Some(report)) => report.rows.clone(),
-                (None, None) => Vec::new(),
-            })
-            .collect()
-    }
 }
 
 /// Whether some workflow waits for cores and none sends load.
@@ -345,10 +331,6 @@ fn are_queued<'a>(reports: impl Iterator<Item = &'a PartReport>) -> bool {
     });
     let states: Vec<&WorkflowState> = states.collect();
     states.contains(&&WorkflowState::Ready) && !states.contains(&&WorkflowState::Running)
-}
-
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 impl Gate {

@@ -30,6 +30,7 @@ use hyperscale_model::{
     NodeId, PartIndex, Verdict, WallTime, WantedVoters, WorkflowIndex,
 };
 use hyperscale_plan::{ScaleLevel, Slice, Steering, WorkPoolShare};
+pub use hyperscale_record::{DirectionEnd, LeftOut, Loss};
 use hyperscale_results::Annotation;
 use hyperscale_wire::{InheritedProgress, RowsUsed, StopMode, StopReason, WorkflowHistory};
 use serde::{Deserialize, Serialize};
@@ -39,7 +40,7 @@ pub use self::admissions::{
     AdmissionChange, Admissions, Join, JoinRefusal, Member, Token, TokenGrant,
 };
 pub use self::cleanup::Cleanup;
-pub use self::direction::{Direction, DirectionEnd, DirectorCommand};
+pub use self::direction::{Direction, DirectorCommand};
 pub use self::steer::Steer;
 
 /// An entry of the gates' ledger.
@@ -237,40 +238,6 @@ pub struct Target {
     /// Set if it sends no load, and only runs what another part has left undone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cleanup: Option<Cleanup>,
-}
-
-/// The reason that a datacenter was given up.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Loss {
-    /// A majority of gates has lost it.
-    Unreachable,
-    /// Its managers that respond have no majority.
-    NoMajority,
-    /// Its managers have a new ledger, which does not know the part.
-    NewLedger,
-    /// It has no workers for the cleanup.
-    NoWorkers,
-}
-
-impl Loss {
-    /// The reason as a clause that follows the datacenter's name.
-    #[must_use]
-    pub const fn words(self) -> &'static str {
-        match self {
-            Self::Unreachable => "is unreachable",
-            Self::NoMajority => "has lost the majority of its managers",
-            Self::NewLedger => "has lost its ledger, and does not know the job any more",
-            Self::NoWorkers => "has no workers for this test",
-        }
-    }
-}
-
-/// A datacenter that a test asked for, but that could not run it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "the fields are explained by their names")]
-pub struct LeftOut {
-    pub datacenter: DatacenterId,
-    pub why: String,
 }
 
 /// End of a part.

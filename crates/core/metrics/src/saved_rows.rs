@@ -57,6 +57,12 @@ impl RowBatch {
         matches!(self.destination, RowDestination::Values(_))
     }
 
+    /// Removes the rows, for a reader who may not see them.
+    pub fn withhold(&mut self) {
+        self.lines = String::new();
+        self.is_withheld = true;
+    }
+
     /// A batch that counts all of these rows as left out.
     #[must_use]
     pub fn without_rows(&self) -> Self {
@@ -166,6 +172,11 @@ impl SavedRows {
             Some(known) => known.append(&added),
             None => self.batches.push(added),
         }
+    }
+
+    /// Removes all rows, and keeps the numbers of those that were left out or masked.
+    pub fn withhold(&mut self) {
+        self.batches.iter_mut().for_each(RowBatch::withhold);
     }
 
     /// Returns whether there is nothing to store.

@@ -137,6 +137,11 @@ impl Screenshots {
         self.uploads.push(upload);
     }
 
+    /// Removes all images, and keeps the warning.
+    pub fn remove_images(&mut self) {
+        self.uploads.clear();
+    }
+
     /// Whether there is nothing to store.
     #[must_use]
     pub const fn is_empty(&self) -> bool {

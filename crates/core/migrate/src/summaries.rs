@@ -2,7 +2,7 @@
 
 use hyperscale_metrics::BuiltIn;
 use hyperscale_model::Outcome;
-use hyperscale_results::{Latency, Summary, Totals};
+use hyperscale_results::{Comparison, ComparisonOutcome, Latency, Summary, Totals};
 
 use crate::client_verdicts::restore_client_part;
 
@@ -27,11 +27,27 @@ pub(crate) fn complete(summary: &mut Summary) {
         }
     }
 
-    if let Some(comparison) = &mut summary.comparison
-        && let Some(reason) = comparison.headline.strip_prefix("NOT CONCLUSIVE")
-    {
+    if let Some(comparison) = &mut summary.comparison {
+        restore_outcome(comparison);
+    }
+}
+
+/// Before 0.4.0, only the headline of a comparison had its outcome.
+fn restore_outcome(comparison: &mut Comparison) {
+    if let Some(reason) = comparison.headline.strip_prefix("NOT CONCLUSIVE") {
         comparison.headline = format!("INCONCLUSIVE{reason}");
     }
+
+    let (word, reason) = comparison.headline.split_once(": ").unwrap_or(("", &comparison.headline));
+    comparison.reason = reason.to_owned();
+    comparison.outcome = match word {
+        "WORSE" => ComparisonOutcome::Worse,
+        "BETTER" => ComparisonOutcome::Better,
+        "NO CHANGE" => ComparisonOutcome::NoChange,
+        "NO CLEAR CHANGE" => ComparisonOutcome::NoClearChange,
+        "NOT COMPARABLE" => ComparisonOutcome::NotComparable,
+        _ => ComparisonOutcome::Inconclusive,
+    };
 }
 
 /// Format 1 counts failures only by their outcome.

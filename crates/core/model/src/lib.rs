@@ -28,6 +28,7 @@ mod builds;
 pub mod calendar;
 mod decision;
 mod electorate;
+mod event;
 mod extension;
 mod format;
 mod health;
@@ -68,6 +69,8 @@ pub use status::{
 pub use time::{JobClock, Time, WallTime};
 pub use timings::Timings;
 pub use trace::TraceId;
+
+pub use crate::event::EventRecord;
 
 /// The most servers that a result lists as the targets of its run.
 pub const ORIGINS_MAX: usize = 16;

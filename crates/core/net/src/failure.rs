@@ -41,6 +41,8 @@ pub enum FailureKind {
     Unsent(Unsent),
     /// Nothing listens on the port.
     Refused,
+    /// The server did not accept the connection in time.
+    ConnectTimeout,
     /// No trusted CA has signed the server's certificate.
     UnknownAuthority,
     /// The server's certificate is invalid in another way.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use hyperscale_model::Outcome;
 
 use crate::clock;
-use crate::failure::Failure;
+use crate::failure::{Failure, FailureKind};
 
 /// Delay before the next address is tried in parallel.
 const HEAD_START: Duration = Duration::from_millis(250);
@@ -58,7 +58,8 @@ pub(crate) async fn first_connection<T, F: Future<Output = Result<T, Failure>>>(
     // Attempts that are still running have timed out.
     if let Some((address, _)) = attempts.first() {
         let message = format!("{address}: no connection within {limit:?}");
-        return Err(Failure::new(Outcome::Connect, message).or_earlier(failure));
+        let kind = FailureKind::ConnectTimeout;
+        return Err(Failure { kind, ..Failure::new(Outcome::Connect, message) }.or_earlier(failure));
     }
     Err(failure.unwrap_or_else(|| Failure::new(Outcome::Dns, "no IP address to connect to")))
 }
@@ -81,7 +82,6 @@ fn poll_any<F: Future>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::failure::FailureKind;
     use crate::unsent::Unsent;
 
     const SILENT: u16 = 1;
@@ -158,8 +158,8 @@ mod tests {
         for (ports, expected) in [
             ([UNROUTABLE, REFUSING], FailureKind::Other),
             ([REFUSING, UNROUTABLE], FailureKind::Other),
-            ([UNROUTABLE, SILENT], FailureKind::Other),
-            ([SILENT, UNROUTABLE], FailureKind::Other),
+            ([UNROUTABLE, SILENT], FailureKind::ConnectTimeout),
+            ([SILENT, UNROUTABLE], FailureKind::ConnectTimeout),
             ([UNROUTABLE, UNROUTABLE], FailureKind::Unsent(Unsent::NoRoute)),
         ] {
             let addresses = ports.map(|port| SocketAddr::from(([127, 0, 0, 1], port)));

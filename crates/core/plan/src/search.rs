@@ -165,6 +165,17 @@ pub struct Trial {
     pub excess: Option<Excess>,
 }
 
+impl Trial {
+    /// The mean number of successful requests in an iteration, if the trial has measured any.
+    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+    #[must_use]
+    pub fn requests_per_iteration(&self) -> Option<f64> {
+        let iterations = self.order.rate * self.order.measured_s;
+        let successes = self.requests.saturating_sub(self.failed) as f64;
+        (iterations > 0.0 && successes > 0.0).then(|| successes / iterations)
+    }
+}
+
 /// The overload in a trial. Its first two figures grow in proportion to the rate above the limit.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]

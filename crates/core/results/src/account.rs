@@ -377,7 +377,7 @@ fn explain_vu_shortage(workflow: &Workflow) -> Option<String> {
 }
 
 /// Whether load that is missing for a cause counts toward `max_missing`.
-pub(crate) fn counts_as_missing(plan: &Plan, cause: LoadCause) -> bool {
+pub fn counts_as_missing(plan: &Plan, cause: LoadCause) -> bool {
     use LoadCause::{MaxDuration, NoDescriptors, NoFreeVu, NoPorts, NoRoute};
     let is_excused = plan.policies.excuses_generator_limits
         && matches!(cause, NoFreeVu | MaxDuration | NoDescriptors | NoPorts | NoRoute);
@@ -403,7 +403,7 @@ fn rounded(amount: f64) -> String {
 
 /// Formats `part` as a percentage of `all`.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "amounts are positive")]
-pub(crate) fn percent(part: f64, all: f64) -> String {
+pub fn percent(part: f64, all: f64) -> String {
     share((part * 1e6).round() as u64, (all * 1e6).round() as u64)
 }
 

@@ -1,11 +1,10 @@
 //! Outcomes of runs, and users' annotations on them.
 
-use hyperscale_model::{ClientId, JobId, WallTime};
+use hyperscale_model::{ClientId, EventRecord, JobId, WallTime};
 use serde::{Deserialize, Serialize};
 
 use crate::client_verdict::ClientVerdict;
 use crate::conclusion::Conclusion;
-use crate::result::EventRecord;
 use crate::status::RunStatus;
 use crate::summary::Summary;
 

@@ -43,6 +43,7 @@ impl JobResult {
             target_metrics: None,
             screenshots: Vec::new(),
             saved_rows: saved_values.map(RowBatch::without_rows).collect(),
+            record: None,
             failing_trial: None,
         }
     }

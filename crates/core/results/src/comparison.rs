@@ -6,11 +6,6 @@ use hyperscale_metrics::Unit;
 use hyperscale_model::JobId;
 use serde::{Deserialize, Serialize};
 
-use crate::format::amount;
-
-/// Maximum lines of each kind in a terminal.
-const LINES_MAX: usize = 12;
-
 /// Differences between two runs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
@@ -21,7 +16,16 @@ pub struct Comparison {
     pub before: JobId,
     /// The second run.
     pub after: JobId,
-    /// The result in a sentence.
+    /// The kind of result.
+    #[serde(default)]
+    pub outcome: ComparisonOutcome,
+    /// The position in `changes` of the change that decides the outcome, if one does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub main_change: Option<usize>,
+    /// The reason for the outcome, as a clause.
+    #[serde(default)]
+    pub reason: String,
+    /// The outcome and its reason in a sentence.
     pub headline: String,
     /// True if something got worse.
     pub is_worse: bool,
@@ -50,6 +54,26 @@ pub struct Comparison {
     /// True if it compares the old and the new build of one run, which is both `before` and `after`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_paired: bool,
+}
+
+/// The kind of result that a comparison has.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
+#[serde(rename_all = "snake_case")]
+pub enum ComparisonOutcome {
+    /// A metric got worse.
+    Worse,
+    /// A metric got better, and none got worse.
+    Better,
+    /// All metrics that could be evaluated are within the tolerance.
+    NoChange,
+    /// A metric has moved, but that may be noise.
+    NoClearChange,
+    /// A flaw of a run, or noise, could hide a change.
+    #[default]
+    Inconclusive,
+    /// The runs did not do the same.
+    NotComparable,
 }
 
 /// Something that only one of two runs did.
@@ -151,30 +175,6 @@ impl Change {
     /// Smallest latency change that counts; the generator's own machine varies by this much.
     pub const SECONDS_MIN: f64 = 1e-4;
 
-    /// A sentence with the metric, both values, and the relative change.
-    #[must_use]
-    pub fn in_words(&self) -> String {
-        let Self { name, unit, before, after, .. } = self;
-        // Programs select changes by `name`, so only the sentence uses the usual terms.
-        let name = if let Some(rest) = name.strip_prefix("share of failed requests") {
-            format!("error rate{rest}")
-        } else if let Some(rest) = name.strip_prefix("share of ") {
-            format!("percentage of {rest}")
-        } else {
-            name.clone()
-        };
-
-        let from = amount(*before, unit);
-        let to = amount(*after, unit);
-        let suffix = self.relative_change_suffix();
-        if from == to {
-            return format!("{name} stayed at {to}{suffix}");
-        }
-
-        let verb = if after > before { "rose" } else { "fell" };
-        format!("{name} {verb} from {from} to {to}{suffix}")
-    }
-
     /// The relative change in percent; `None` for a proportion, or for a metric that was zero.
     #[must_use]
     pub fn percent(&self) -> Option<f64> {
@@ -182,17 +182,8 @@ impl Change {
         is_relative.then(|| 100.0 * (self.after / self.before - 1.0))
     }
 
-    fn relative_change_suffix(&self) -> String {
-        let Some(percent) = self.percent() else { return String::new() };
-
-        if let Some(interval) = self.interval {
-            return format!(" ({}, probably {interval})", signed_percent(percent));
-        }
-        if percent.abs() <= 0.5 { " (0 %)".to_owned() } else { format!(" ({percent:+.0} %)") }
-    }
-
     /// Whether the metric got worse by more than its tolerance and chance allow.
-    pub(crate) const fn is_regression(&self) -> bool {
+    pub const fn is_regression(&self) -> bool {
         self.is_real && self.is_worse
     }
 }
@@ -208,89 +199,13 @@ impl Comparison {
     }
 
     /// Whether a time rose beyond the tolerance, but by no more than the noise explains.
-    pub(crate) fn is_noisy_rise(&self, change: &Change) -> bool {
+    pub fn is_noisy_rise(&self, change: &Change) -> bool {
         let seconds = self.tolerance_seconds.unwrap_or(0.0).max(Change::SECONDS_MIN);
         let tolerated = (change.before * self.tolerance).max(seconds);
         change.unit == Unit::SECONDS
             && !change.is_real
             && !change.is_uncertain
             && change.after - change.before > tolerated
-    }
-
-    /// The headline without its verdict.
-    #[must_use]
-    pub fn reason(&self) -> &str {
-        self.headline.split_once(": ").map_or(&self.headline, |(_, reason)| reason)
-    }
-
-    /// The tolerance as text, with the absolute minimum if that applies to some latency.
-    #[must_use]
-    pub fn tolerance_in_words(&self) -> String {
-        let is_tiny = |change: &Change| {
-            change.unit == Unit::SECONDS && change.before * self.tolerance < Change::SECONDS_MIN
-        };
-
-        let relative = short_percent(self.tolerance);
-        if let Some(seconds) = self.tolerance_seconds {
-            let absolute = amount(seconds.max(Change::SECONDS_MIN), &Unit::SECONDS);
-            if self.tolerance > 0.0 { format!("{relative} or {absolute}") } else { absolute }
-        } else if self.changes.iter().any(is_tiny) {
-            format!("{relative} or {}", amount(Change::SECONDS_MIN, &Unit::SECONDS))
-        } else {
-            relative
-        }
-    }
-
-    /// The comparison for a terminal: the headline, how the runs differ, the real changes, the
-    /// uncertain changes (suspect ones first), and the number of unchanged metrics.
-    #[must_use]
-    pub fn in_words(&self) -> String {
-        let mut text = format!("{}\n", self.headline);
-        for mismatch in self.mismatches.iter().take(LINES_MAX) {
-            let accepted = if mismatch.is_accepted { " (accepted)" } else { "" };
-            text.push_str(&format!(" ! {}{accepted}\n", mismatch.text));
-        }
-        for condition in &self.conditions {
-            text.push_str(&format!(" ! {condition}\n"));
-        }
-
-        for change in self.changes.iter().filter(|change| change.is_real).take(LINES_MAX) {
-            let sign = if change.is_worse { "✗" } else { "✓" };
-            text.push_str(&format!(" {sign} {}\n", change.in_words()));
-        }
-
-        let is_unclear = |change: &Change| change.is_uncertain || self.is_noisy_rise(change);
-        let mut uncertain: Vec<_> =
-            self.changes.iter().filter(|change| is_unclear(change)).collect();
-        uncertain.sort_by_key(|change| !change.is_suspect);
-        for change in uncertain.into_iter().take(LINES_MAX) {
-            let why = if change.interval.is_some() {
-                "not decided".to_owned()
-            } else if change.noise < 1.0 {
-                format!("noise {}", short_percent(change.noise))
-            } else if change.noise < Change::NOISE_UNKNOWN {
-                "too noisy".to_owned()
-            } else {
-                "too few requests".to_owned()
-            };
-            text.push_str(&format!(" ? {}: {why}\n", change.in_words()));
-        }
-
-        let tolerated = self.changes.iter().filter(|it| !it.is_real && !it.is_uncertain);
-        for change in tolerated.filter(|change| change.interval.is_some()).take(LINES_MAX) {
-            text.push_str(&format!(" = {}\n", change.in_words()));
-        }
-
-        let unchanged =
-            self.changes.iter().filter(|change| !change.is_real && !is_unclear(change)).count();
-        let total = self.changes.len();
-        let tolerance = self.tolerance_in_words();
-        if total > 0 {
-            text.push_str(&format!(
-                " {unchanged} of {total} metrics did not change (tolerance {tolerance})\n"
-            ));
-        }
-        text
     }
 }
 
@@ -305,44 +220,4 @@ pub fn signed_percent(percent: f64) -> String {
 pub fn short_percent(share: f64) -> String {
     let digits = if share < 0.01 { 1e3 } else { 10.0 };
     format!("{} %", (share * 100.0 * digits).round() / digits)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A change from one second.
-    fn change_to(after: f64) -> Change {
-        Change {
-            name: "p95".to_owned(),
-            unit: Unit::SECONDS,
-            before: 1.0,
-            after,
-            noise: 0.05,
-            is_real: false,
-            is_worse: false,
-            is_uncertain: false,
-            is_suspect: false,
-            interval: None,
-        }
-    }
-
-    #[test]
-    fn a_change_that_rounds_to_zero_has_no_sign() {
-        for (after, suffix) in [(0.999, " (0 %)"), (1.001, " (0 %)"), (0.99, " (-1 %)")] {
-            let sentence = change_to(after).in_words();
-
-            assert!(sentence.ends_with(suffix), "{sentence}");
-        }
-    }
-
-    #[test]
-    fn a_change_too_small_to_show_is_neither_a_rise_nor_a_fall() {
-        let interval = Some(Interval { low: -0.02, high: -0.0001 });
-        let change = Change { interval, ..change_to(1.0001) };
-
-        let sentence = change.in_words();
-
-        assert_eq!(sentence, "p95 stayed at 1.00 s (0.0 %, probably -2.0 % to 0.0 %)");
-    }
 }

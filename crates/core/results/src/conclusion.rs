@@ -112,7 +112,7 @@ impl Summary {
     }
 
     /// Makes a successful run inconclusive if the test's own code could still fail it.
-    pub(crate) fn withhold_pass(&mut self, own_verdict: Option<OwnVerdict>) {
+    pub fn withhold_pass(&mut self, own_verdict: Option<OwnVerdict>) {
         let is_success = matches!(self.conclusion(), Conclusion::Passed | Conclusion::Finished);
         match own_verdict.filter(|_| is_success) {
             None => {}

@@ -37,7 +37,7 @@ impl IdleView {
     }
 
     /// Rebuilds the clock from the result of [`Self::all`].
-    pub(crate) fn clock(views: &[Self]) -> TestClock {
+    pub fn clock(views: &[Self]) -> TestClock {
         let time = Duration::from_millis;
         views
             .iter()

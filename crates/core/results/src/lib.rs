@@ -1,26 +1,12 @@
-//! Turns the metrics of a job into its result and its verdict.
+//! The types in which results are stored and sent, with the sums that fill them.
 //!
 //! - [`LiveView`] is a snapshot of a running job.
 //! - [`Summary`] has the totals of a finished job. It is the JSON output that scripts read.
 //! - [`JobResult`] adds the plan and the metrics over time, and so has all that a report shows.
 //! - [`Comparison`] says whether a run is worse than its baseline.
 //!
-//! # From metrics to a result
-//!
-//! When a job ends, its gate takes these steps:
-//!
-//! 1. The [`timeline`] sets the facts that nodes have reported against the planned load. It gives
-//!    the account of each workflow, the gaps, and the time that rates cover.
-//! 2. [`Evidence::assess`] evaluates each threshold. A threshold is inconclusive if too much of its
-//!    load is missing, or if requests of unknown outcome could make it fail.
-//! 3. [`verdict()`] combines the thresholds and the load into the job's verdict.
-//! 4. [`Summary::build`] adds up the metrics.
-//! 5. [`JobResult::add_analysis`] examines the metrics over time: when latency rose (`findings`),
-//!    up to which load a ramp passed (`ramp`), and how a trial of a capacity search went
-//!    (`capacity`).
-//!
-//! Afterwards, a client can lower the verdict with a [`ClientVerdict`], for example because
-//! [`compare::compare`] has found a regression.
+//! `hyperscale-analysis` derives all of these from the record of a run. Afterward, a client can lower
+//! the verdict with a [`ClientVerdict`], for example because of a regression.
 //!
 //! # Two clocks
 //!
@@ -30,9 +16,7 @@
 //!
 //! # What this crate does not know
 //!
-//! It does no I/O and reads no clock. The verdict does not ask for the language of a test, but
-//! reads the policies in its plan. Results contain sentences, but their layout is left to
-//! `hyperscale-report`.
+//! It does no I/O, reads no clock, and does not decide whether a run was good.
 
 // The tests of other crates share the file `sample.rs`.
 #[cfg(test)]
@@ -42,116 +26,106 @@ mod account;
 mod annotations;
 mod breakdown;
 mod brief;
-mod capacity;
-mod causes;
 mod charts;
+mod claim;
 mod client_verdict;
-pub mod compare;
 mod comparison;
-mod conclude;
 mod conclusion;
 mod connections;
 mod error_rows;
 mod errors;
-mod findings;
 mod format;
 mod generator;
 mod idle;
-mod input;
 mod live;
 mod load_curve;
 mod load_limit;
 mod number;
 mod period;
-mod python;
-mod ramp;
 mod result;
 #[cfg(test)]
 mod sample;
-mod saturation;
-mod server_statistics;
 mod servers;
+mod stages;
 mod standard_metrics;
-mod statistics;
 mod status;
 mod step_summary;
 mod summary;
 mod tested;
 mod threshold;
-pub mod timeline;
 mod tool_exit;
 mod totals;
-mod verdict;
 mod views;
-mod waits;
-mod warmup;
-mod worker_statistics;
+mod vus;
 mod workers;
 
 pub use hyperscale_metrics::{LoadCause, OwnLimit};
+pub use hyperscale_model::EventRecord;
 
 pub use crate::account::{
     AccountRemark, AccountUnit, AccountView, LimitView, LoadShape, MissingView, StallView,
-    account_sentences, unreached_peak,
+    account_sentences, counts_as_missing, percent, unreached_peak,
 };
 pub use crate::annotations::{Annotation, AnnotationContent, RunOutcome, notes_as_events};
-pub use crate::breakdown::{ServerTiming, SlowView};
-pub use crate::capacity::overload::{OverloadMonitor, TrialProgress};
-pub use crate::capacity::{abandon_search, conclude_trial, end_search, exact_rate, trial_text};
+pub use crate::breakdown::{
+    ServerTiming, SlowView, mean_request_us, micros, phases_us, server_timing,
+};
 pub use crate::charts::planned::script_tags;
 pub use crate::charts::schedule::Schedule;
 pub use crate::charts::{
     ChartDatacenter, ChartLoad, ChartPlan, ChartStep, ChartWindow, Charts, Limit, LoadUnit,
     PlannedStep, Share, metrics_over_time,
 };
+pub use crate::claim::{
+    Blip, Claim, ClaimSubject, ErrorRate, KEY_FINDINGS_MAX, Level, LoadRange, LoadScale,
+    MainFailure, MetricChange, OutageEnd, OutageForm, Phase, PhaseGrowth, RiseEvidence,
+    TimingChange,
+};
 pub use crate::client_verdict::{ClientPart, ClientVerdict};
 pub use crate::comparison::{
-    Change, Comparison, Interval, Mismatch, MismatchKind, short_percent, signed_percent,
+    Change, Comparison, ComparisonOutcome, Interval, Mismatch, MismatchKind, short_percent,
+    signed_percent,
 };
 pub use crate::conclusion::Conclusion;
 pub use crate::connections::ConnectionSummary;
 pub use crate::errors::ErrorSummary;
-pub use crate::findings::KEY_FINDINGS_MAX;
 pub use crate::format::{
     aligned_duration, amount, bytes, count, decimal, duration, job_time, length, moment, plain,
     pluralize, rate, rounded_amount, share, shortened, shortened_name, us, utc,
 };
 pub use crate::generator::GeneratorView;
 pub use crate::idle::{DatacenterSkew, IdleView, workflows_without_requests};
-pub use crate::input::SummaryInput;
 pub use crate::live::{
     CurrentStats, ExampleView, LiveStep, LiveView, ScaleView, in_flight, live_rate,
 };
+pub use crate::load_curve::LoadCurve;
 pub use crate::load_limit::{Bottleneck, Capacity, Ramp, RampEnd, RampUnit};
 pub use crate::number::{millis, nine_digits};
-pub use crate::period::PeriodStats;
-pub use crate::result::{EventRecord, JobResult, RESULT_FORMAT, SeriesPoint};
-pub use crate::saturation::GeneratorSaturation;
-pub use crate::servers::{Cause, CauseKind, ServerMetric, ServerSummary, StatementSummary};
-pub use crate::standard_metrics::is_standard_metric;
-pub use crate::statistics::{count_rise, share_rise};
+pub use crate::period::{PeriodStats, iteration_seconds, mean_iteration_seconds};
+pub use crate::result::{JobResult, RESULT_FORMAT, SeriesPoint};
+pub use crate::servers::{
+    Cause, CauseKind, ServerMetric, ServerSummary, StatementSummary, server_in_words,
+    statement_in_words,
+};
+pub use crate::stages::{StageLoad, StageView};
+pub use crate::standard_metrics::{
+    is_response_time, is_script_failure_rate, is_script_request_metric, is_standard_metric,
+    selects_some_requests,
+};
 pub use crate::status::RunStatus;
 pub use crate::step_summary::StepSummary;
 pub use crate::summary::{
-    AfterWarmup, Better, CheckSummary, SUMMARY_SCHEMA, Summary, ToolExit, client_name, stopped_by,
+    AfterWarmup, Better, CheckSummary, MeasuredJob, SUMMARY_SCHEMA, SetupAndTeardown, Summary,
+    ToolExit, checks_of, client_name, never_ran, steps_of, stopped_by, totals_of,
 };
 pub use crate::tested::EffectiveTest;
 pub use crate::threshold::{
-    ThresholdView, is_failed_by_step, is_implicit_threshold, is_request_name_guard,
-    required_request_name, threshold_label, threshold_scope,
+    ThresholdView, covers_step, is_about_failures, is_failed_by_step, is_implicit_threshold,
+    is_lower_bound, is_request_name_guard, latency_limit, metric_label, metric_source,
+    needs_whole_run, required_request_name, threshold_label, threshold_scope,
 };
-pub use crate::timeline::{StageLoad, StageView};
 pub use crate::totals::{Latency, MetricSummary, Totals};
-pub use crate::verdict::assessment::{Assessment, Doubt};
-pub use crate::verdict::estimate::Estimate;
-pub use crate::verdict::evidence::{DatacenterLoad, Evidence};
-pub use crate::verdict::failures::UnjudgedFailures;
-pub use crate::verdict::load::{SentLoad, VuStalls};
-pub use crate::verdict::{max_missing, verdict};
-pub use crate::views::{DatacenterFigures, GapView, RowsView, rows_views};
-pub use crate::waits::{Hang, RunWaits};
-pub use crate::warmup::Coverage;
-pub use crate::worker_statistics::{JobNames, WorkerFindings, WorkerStatistics};
+pub use crate::views::{DatacenterFigures, GapView, RowsView};
 pub use crate::workers::WorkerSummary;
 
 /// Reports do not mention a shorter time without load.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::{Load, LoadKind, PlannedLoad, Split};
 
-use crate::format::{pluralize, rate};
+use crate::claim::LoadScale;
 use crate::load_limit::RampUnit;
 use crate::number::millis;
 use crate::period::{PeriodStats, iteration_seconds};
@@ -22,21 +22,46 @@ const JUMP_FACTOR: f64 = 1.25;
 
 /// A job's planned load as a function of time.
 #[derive(Debug)]
-pub(crate) struct LoadCurve<'a> {
+pub struct LoadCurve<'a> {
     result: &'a JobResult,
-    pub(crate) unit: RampUnit,
+    /// What the load counts.
+    pub unit: RampUnit,
     /// The index of the only workflow that counts, or `None` for all of them.
     workflow: Option<usize>,
 }
 
+impl JobResult {
+    /// Adds [`crate::Ramp::holds_in_charts`] to a result that was stored without it.
+    pub fn locate_ramp_limit(&mut self) {
+        let ramp = self.summary.ramp.as_ref().filter(|ramp| ramp.holds_in_charts.is_none());
+        let located = ramp.and_then(|ramp| LoadCurve::of(self)?.in_chart_unit(ramp.holds?));
+
+        if let Some(ramp) = &mut self.summary.ramp {
+            ramp.holds_in_charts = ramp.holds_in_charts.or(located);
+        }
+    }
+}
+
 impl<'a> LoadCurve<'a> {
+    /// What its loads count.
+    #[must_use]
+    pub fn scale(&self) -> LoadScale {
+        let workflows = self.result.plan.workflows.iter();
+        let timed = workflows.filter(|workflow| workflow.load.iterations().is_none()).count();
+        LoadScale {
+            unit: self.unit,
+            has_several_steps: self.result.summary.steps.len() > 1,
+            is_total: self.workflow.is_none() && timed > 1,
+        }
+    }
+
     /// `None` unless a load of the job is a ramp that ran as planned.
-    pub(crate) fn of(result: &'a JobResult) -> Option<Self> {
+    pub fn of(result: &'a JobResult) -> Option<Self> {
         Self::of_workflow(result, None)
     }
 
     /// Like [`Self::of`], but only for the workflow with this index, if one is given.
-    pub(crate) fn of_workflow(result: &'a JobResult, workflow: Option<usize>) -> Option<Self> {
+    pub fn of_workflow(result: &'a JobResult, workflow: Option<usize>) -> Option<Self> {
         let workflows = result.plan.workflows.iter().enumerate();
         let selected = workflows.filter(|(index, _)| workflow.is_none_or(|only| only == *index));
         let mut units = selected.filter_map(|(_, workflow)| match workflow.load {
@@ -54,12 +79,12 @@ impl<'a> LoadCurve<'a> {
     }
 
     /// The total load at a job time, over the selected workflows that have this unit.
-    pub(crate) fn at(&self, ms: u64) -> f64 {
+    pub fn at(&self, ms: u64) -> f64 {
         self.workflow_loads(ms).map(|(_, load)| load).sum()
     }
 
     /// The parts of [`Self::at`].
-    pub(crate) fn workflow_loads(&self, ms: u64) -> impl Iterator<Item = (WorkflowIndex, f64)> {
+    pub fn workflow_loads(&self, ms: u64) -> impl Iterator<Item = (WorkflowIndex, f64)> {
         let JobResult { plan, workflow_starts_ms, summary, .. } = self.result;
         let kind = match self.unit {
             RampUnit::IterationsPerSecond => LoadKind::Arrivals,
@@ -79,13 +104,13 @@ impl<'a> LoadCurve<'a> {
     }
 
     /// The planned VUs of a workflow at a job time, if they loop. The curve may have another unit.
-    pub(crate) fn looping_vus(&self, workflow: WorkflowIndex, ms: u64) -> Option<f64> {
+    pub fn looping_vus(&self, workflow: WorkflowIndex, ms: u64) -> Option<f64> {
         let own = Self { unit: RampUnit::Vus, workflow: Some(workflow.0.into()), ..*self };
         own.workflow_loads(ms).next().map(|(_, vus)| vus)
     }
 
     /// The mean load of one workflow in a period, shifted back by `earlier_ms`.
-    pub(crate) fn workflow_load(
+    pub fn workflow_load(
         &self,
         workflow: WorkflowIndex,
         period: &PeriodStats<'_>,
@@ -95,7 +120,7 @@ impl<'a> LoadCurve<'a> {
     }
 
     /// The mean load of a period. If the load jumps in it, only the time after the last jump counts.
-    pub(crate) fn load_after_jumps(&self, period: &PeriodStats<'_>) -> f64 {
+    pub fn load_after_jumps(&self, period: &PeriodStats<'_>) -> f64 {
         let last_ms = period.points.last().map_or(0, SeriesPoint::middle_ms);
         let jump_ms = self.jumps_ms().into_iter().rfind(|at| *at <= last_ms).unwrap_or(0);
         let first = period.points.partition_point(|point| point.middle_ms() < jump_ms);
@@ -104,7 +129,7 @@ impl<'a> LoadCurve<'a> {
 
     /// The mean load of a period, shifted back by `earlier_ms`, and rounded for display. A VU that
     /// ran for only a part of the period does not count.
-    pub(crate) fn mean_load(&self, period: &PeriodStats<'_>, earlier_ms: u64) -> f64 {
+    pub fn mean_load(&self, period: &PeriodStats<'_>, earlier_ms: u64) -> f64 {
         let mean = self.exact_mean_load(period, earlier_ms);
         if self.unit == RampUnit::Vus {
             (mean + 1e-6).floor()
@@ -122,7 +147,7 @@ impl<'a> LoadCurve<'a> {
     }
 
     /// The planned load of the charts at the time when the curve first reaches `load`.
-    pub(crate) fn in_chart_unit(&self, load: f64) -> Option<f64> {
+    pub fn in_chart_unit(&self, load: f64) -> Option<f64> {
         if self.unit == RampUnit::Vus {
             return Some(load);
         }
@@ -136,7 +161,7 @@ impl<'a> LoadCurve<'a> {
     /// The time that a change of the load takes to reach all steps. The last step of an iteration
     /// gets the rate at which that iteration began. The 10th percentile of iteration durations
     /// stands for an unloaded target. If nearly all were interrupted, the time is the whole job.
-    pub(crate) fn propagation_ms(&self) -> u64 {
+    pub fn propagation_ms(&self) -> u64 {
         match self.unit {
             RampUnit::IterationsPerSecond => {
                 Duration::try_from_secs_f64(iteration_seconds(self.result, 10.0)).map_or(0, millis)
@@ -145,25 +170,9 @@ impl<'a> LoadCurve<'a> {
         }
     }
 
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "VUs are whole")]
-    pub(crate) fn format_load(&self, load: f64) -> String {
-        let text = match self.unit {
-            // With several steps, a bare rate could be mistaken for a rate of requests.
-            RampUnit::IterationsPerSecond if self.result.summary.steps.len() > 1 => {
-                rate(load).replace("/s", " iterations/s")
-            }
-            RampUnit::IterationsPerSecond => rate(load),
-            RampUnit::Vus => pluralize(load as u64, "VU"),
-        };
-
-        let workflows = self.result.plan.workflows.iter();
-        let timed = workflows.filter(|workflow| workflow.load.iterations().is_none()).count();
-        if self.workflow.is_none() && timed > 1 { format!("{text} in total") } else { text }
-    }
-
     /// The points from the start of the load to the end of its peak. Later ones are misleading,
     /// because queues drain while the load falls.
-    pub(crate) fn rising_points<'s>(&self, series: &'s [SeriesPoint]) -> &'s [SeriesPoint] {
+    pub fn rising_points<'s>(&self, series: &'s [SeriesPoint]) -> &'s [SeriesPoint] {
         let points = PeriodStats::between(series, 0, self.result.stop_ms());
         let loads: Vec<f64> = points.iter().map(|point| self.at(point.middle_ms())).collect();
         let peak = loads.iter().copied().fold(0.0, f64::max);
@@ -176,7 +185,7 @@ impl<'a> LoadCurve<'a> {
 
     /// Divides the rising points into periods. None of them spans a jump of the load, because its
     /// mean would be a load that was never sent.
-    pub(crate) fn rising_periods<'s>(&self, series: &'s [SeriesPoint]) -> Vec<PeriodStats<'s>> {
+    pub fn rising_periods<'s>(&self, series: &'s [SeriesPoint]) -> Vec<PeriodStats<'s>> {
         let points = self.rising_points(series);
         let jumps = self.jumps_ms();
         let jumps_before =

@@ -3,23 +3,22 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Aggregate, DatacenterFilter, DatacenterMetrics, Filter, FlowMetric, Histogram, Point, Stats,
-    StepIndex, StepStats, Threshold, ThresholdResult, evaluate, read_metric,
+    Aggregate, DatacenterMetrics, Filter, FlowMetric, Histogram, Stats, StepIndex, StepStats,
+    read_metric,
 };
-use hyperscale_model::Outcome;
 use hyperscale_plan::{Load, Plan};
 
 use crate::result::{JobResult, SeriesPoint};
-use crate::saturation::GeneratorSaturation;
 
 /// A period of a job: consecutive points of its series, merged.
 #[derive(Debug)]
 pub struct PeriodStats<'a> {
-    pub(crate) points: &'a [SeriesPoint],
+    /// Its points, in order.
+    pub points: &'a [SeriesPoint],
     /// The merged metrics of all points.
     pub stats: Stats<Histogram>,
     /// The latency of all steps together.
-    pub(crate) latency: Histogram,
+    pub latency: Histogram,
 }
 
 impl<'a> PeriodStats<'a> {
@@ -36,7 +35,7 @@ impl<'a> PeriodStats<'a> {
     }
 
     /// Merges the points of a series that begin in a range of job time.
-    pub(crate) fn in_range(series: &'a [SeriesPoint], from_ms: u64, to_ms: u64) -> Self {
+    pub fn in_range(series: &'a [SeriesPoint], from_ms: u64, to_ms: u64) -> Self {
         Self::of(Self::between(series, from_ms, to_ms))
     }
 
@@ -49,11 +48,7 @@ impl<'a> PeriodStats<'a> {
 
     /// Divides points into at most `periods_max` periods, each with at least one second and
     /// `requests_min` requests. A smaller remainder joins the last period.
-    pub(crate) fn divide(
-        points: &'a [SeriesPoint],
-        periods_max: u64,
-        requests_min: u64,
-    ) -> Vec<Self> {
+    pub fn divide(points: &'a [SeriesPoint], periods_max: u64, requests_min: u64) -> Vec<Self> {
         let total_ms: u64 = points.iter().map(|point| point.length_ms).sum();
         let length_min_ms = total_ms.div_ceil(periods_max).max(1_000);
 
@@ -78,7 +73,7 @@ impl<'a> PeriodStats<'a> {
     }
 
     /// The metrics of a step, or of a named part of a step, if it has any latencies in this period.
-    pub(crate) fn measured_step(
+    pub fn measured_step(
         &self,
         index: StepIndex,
         part: Option<&str>,
@@ -91,11 +86,13 @@ impl<'a> PeriodStats<'a> {
             .map(|(.., stats)| stats)
     }
 
-    pub(crate) fn start_ms(&self) -> u64 {
+    /// The job time at which it begins.
+    pub fn start_ms(&self) -> u64 {
         self.points.first().map_or(0, |point| point.at_ms)
     }
 
-    pub(crate) fn end_ms(&self) -> u64 {
+    /// The job time at which it ends.
+    pub fn end_ms(&self) -> u64 {
         self.points.last().map_or(0, |point| point.at_ms + point.length_ms)
     }
 
@@ -107,100 +104,9 @@ impl<'a> PeriodStats<'a> {
 
     /// The finished iterations per second.
     #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-    pub(crate) fn iteration_rate(&self) -> f64 {
+    pub fn iteration_rate(&self) -> f64 {
         self.stats.iterations as f64 / self.length().as_secs_f64().max(1e-3)
     }
-
-    /// Evaluates a threshold over this period alone. Returns `None` if the period has no value for
-    /// it, or if it selects datacenters, which the points do not tell apart.
-    pub(crate) fn evaluate(
-        &self,
-        result: &JobResult,
-        threshold: &Threshold,
-    ) -> Option<ThresholdResult> {
-        if threshold.is_about_servers() {
-            return self.evaluate_on_servers(result, threshold);
-        }
-        if threshold.filter.datacenter != DatacenterFilter::All {
-            return None;
-        }
-
-        let vus = self.points.iter().map(|point| point.vus).max().unwrap_or(0);
-        let scopes = [DatacenterMetrics { datacenter: "", stats: &self.stats, vus }];
-        let evaluated = evaluate(threshold, result.plan.names(), &scopes, self.length(), true);
-        evaluated.value.is_some().then_some(evaluated)
-    }
-
-    fn evaluate_on_servers(
-        &self,
-        result: &JobResult,
-        threshold: &Threshold,
-    ) -> Option<ThresholdResult> {
-        let endpoints = result.plan.run.observe.server_names();
-        let metrics = result.target_metrics.as_ref()?;
-        let evaluated = metrics.evaluate(threshold, &endpoints, self.start_ms()..self.end_ms());
-        evaluated.doubt.is_none().then_some(evaluated.result)
-    }
-
-    /// Whether this period has a value for a threshold, and that value fails.
-    pub(crate) fn fails(&self, result: &JobResult, threshold: &Threshold) -> bool {
-        self.evaluate(result, threshold).is_some_and(|evaluated| !evaluated.passes)
-    }
-
-    /// Whether the period's unanswered requests could make a threshold fail.
-    pub(crate) fn is_undecided(&self, result: &JobResult, threshold: &Threshold) -> bool {
-        let may_have_unanswered = result.plan.policies.has_external_requests
-            || self.stats.steps.iter().any(|(_, step)| step.unanswered() > 0);
-        if !may_have_unanswered
-            || threshold.is_about_servers()
-            || threshold.filter.datacenter != DatacenterFilter::All
-        {
-            return false;
-        }
-
-        let scopes = [DatacenterMetrics { datacenter: "", stats: &self.stats.to_sparse(), vus: 0 }];
-        crate::verdict::evidence::is_undecided(threshold, &result.plan, &scopes, self.length())
-    }
-
-    /// The reason, if the generator was at its limit, even without a visible effect. A capacity
-    /// search does not trust such a period.
-    pub(crate) fn generator_limit(&self) -> Option<String> {
-        self.saturation().map(GeneratorSaturation::reason)
-    }
-
-    /// The reason, if the generator was at its limit, and that changed the load or the latencies.
-    pub(crate) fn generator_bottleneck(&self, plan: &Plan) -> Option<String> {
-        let saturation = self.saturation()?;
-        saturation.affects_results(plan, &self.stats).then(|| saturation.reason())
-    }
-
-    /// The generator's time at its limit, if that was a considerable part of the period.
-    pub(crate) fn saturation(&self) -> Option<GeneratorSaturation> {
-        // Of the metrics, only the schedule lag says something about the generator.
-        let timeline_point = |stored: &SeriesPoint| {
-            let stats = Stats { lag: stored.stats.lag.clone(), ..Stats::default() };
-            let point = Point {
-                stats,
-                shift: None,
-                vus: stored.vus,
-                busiest_core: stored.busiest_core,
-                strain: stored.strain,
-            };
-            (Duration::from_millis(stored.length_ms), point)
-        };
-
-        let points: Vec<_> = self.points.iter().map(timeline_point).collect();
-        let saturation =
-            GeneratorSaturation::of(points.iter().map(|(length, point)| (*length, point)));
-        saturation.matters_within(self.length()).then_some(saturation)
-    }
-}
-
-/// The latencies of a step's successful requests. They are empty if the step had failures
-/// whose latencies were not recorded separately.
-pub(crate) fn known_success_latency(step: &StepStats<Histogram>) -> Histogram {
-    let latency = step.success_latency();
-    if latency.len() > step.outcomes[Outcome::Ok] { Histogram::new() } else { latency }
 }
 
 /// Selects the workflows that run more than once.
@@ -214,7 +120,8 @@ fn repeating_workflows(plan: &Plan) -> Filter {
 }
 
 /// The mean duration of the iterations in a period, without the workflows that run only once.
-pub(crate) fn mean_iteration_seconds(result: &JobResult, period: &PeriodStats<'_>) -> Option<f64> {
+#[must_use]
+pub fn mean_iteration_seconds(result: &JobResult, period: &PeriodStats<'_>) -> Option<f64> {
     // Iterations that consist of one request have no metric of their own.
     if result.plan.has_only_single_requests() && !result.plan.policies.records_own_metrics {
         let latency = crate::Latency::of(&period.latency);
@@ -229,7 +136,8 @@ pub(crate) fn mean_iteration_seconds(result: &JobResult, period: &PeriodStats<'_
 
 /// A percentile of the duration of a job's iterations, without the workflows that run only once.
 /// If no durations were recorded, the latency of requests serves as an estimate.
-pub(crate) fn iteration_seconds(result: &JobResult, percent: f64) -> f64 {
+#[must_use]
+pub fn iteration_seconds(result: &JobResult, percent: f64) -> f64 {
     let filter = repeating_workflows(&result.plan);
 
     // If over 90 % of the iterations were interrupted, the few that finished are not typical.

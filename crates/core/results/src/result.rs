@@ -4,11 +4,11 @@ use hyperscale_metrics::{
     AllSeries, Exchange, Point, RowBatch, Screenshot, SparseHistogram, Stats, Strain,
     TargetMetrics, TimeSeries,
 };
-use hyperscale_model::{ClientId, Format, WallTime};
+use hyperscale_model::{ClientId, EventRecord, Format, WallTime};
 use hyperscale_plan::Plan;
 use serde::{Deserialize, Serialize};
 
-use crate::charts::Charts;
+use crate::charts::{ChartWindow, Charts, metrics_over_time};
 use crate::idle::IdleView;
 use crate::number::millis;
 use crate::summary::Summary;
@@ -75,6 +75,10 @@ pub struct JobResult {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schemas", schemars(with = "Vec<hyperscale_model::opaque::Object>"))]
     pub saved_rows: Vec<RowBatch>,
+    /// The file of the run's record in Base64, from which the run can be judged again. Results before
+    /// 0.4.0 have none, and neither have the largest runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub record: Option<String>,
     /// For a search for capacity, the trial at the lowest rate that failed. Only the client that ran
     /// the search has it; a gate has it as a job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -84,7 +88,7 @@ pub struct JobResult {
 
 impl JobResult {
     /// A result that has only its metrics, and nothing else that a job records.
-    pub(crate) fn of_series(summary: Summary, plan: &Plan, series: Vec<SeriesPoint>) -> Self {
+    pub fn of_series(summary: Summary, plan: &Plan, series: Vec<SeriesPoint>) -> Self {
         Self {
             format: RESULT_FORMAT.version,
             written_by: None,
@@ -102,18 +106,28 @@ impl JobResult {
             target_metrics: None,
             screenshots: Vec::new(),
             saved_rows: Vec::new(),
+            record: None,
             failing_trial: None,
         }
     }
 
+    /// The chart windows, with the metrics that outputs need, which are stored only in `series`.
+    pub fn windows_with_metrics(&self) -> impl Iterator<Item = ChartWindow> + '_ {
+        self.charts.windows.iter().map(|window| {
+            let found = self.series.binary_search_by_key(&window.at_ms, |point| point.at_ms);
+            let metrics = found.map(|at| metrics_over_time(&self.plan, &self.series[at].stats));
+            ChartWindow { metrics: metrics.unwrap_or_default(), ..window.clone() }
+        })
+    }
+
     /// The job time at which the job began to stop, or `u64::MAX` if it has no such event.
-    pub(crate) fn stop_ms(&self) -> u64 {
+    pub fn stop_ms(&self) -> u64 {
         let stop = self.events.iter().find(|event| event.kind == "stopping");
         stop.map_or(u64::MAX, |event| event.at_ms)
     }
 
     /// The job time at which the warm-up ended, or 0 if the summary has none.
-    pub(crate) fn warmup_end_ms(&self) -> u64 {
+    pub fn warmup_end_ms(&self) -> u64 {
         let Some(after_warmup) = &self.summary.after_warmup else { return 0 };
         let (_, end_ms) = after_warmup.during_ms;
         end_ms
@@ -142,34 +156,6 @@ pub struct SeriesPoint {
     pub strain: Strain,
 }
 
-/// An entry in a job's event log.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
-pub struct EventRecord {
-    /// Sequence number within the job, from 1.
-    pub id: u64,
-    /// Milliseconds since the start of the job.
-    pub at_ms: u64,
-    /// Machine-readable kind, such as `accepted`.
-    pub kind: String,
-    /// Human-readable description.
-    pub text: String,
-    /// Set for a `workflow_queued` event if the workflow does not have to wait.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_routine: bool,
-    /// In the stream of a job's events, the job time from which displays count, as in the summary.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub load_started_ms: Option<u64>,
-}
-
-impl EventRecord {
-    /// An event as it is stored.
-    #[must_use]
-    pub fn new(id: u64, at_ms: u64, kind: &str, text: String) -> Self {
-        Self { id, at_ms, kind: kind.to_owned(), text, is_routine: false, load_started_ms: None }
-    }
-}
-
 impl SeriesPoint {
     /// Converts a time series to points in time order; `stats_of` selects the metrics of each point.
     #[must_use]
@@ -190,15 +176,18 @@ impl SeriesPoint {
             .collect()
     }
 
-    pub(crate) fn without_stats(&self) -> Self {
+    /// A copy without metrics.
+    pub fn without_stats(&self) -> Self {
         Self { stats: Stats::default(), ..*self }
     }
 
-    pub(crate) const fn middle_ms(&self) -> u64 {
+    /// The job time of its middle.
+    pub const fn middle_ms(&self) -> u64 {
         self.at_ms + self.length_ms / 2
     }
 
-    pub(crate) const fn end_ms(&self) -> u64 {
+    /// The job time of its end.
+    pub const fn end_ms(&self) -> u64 {
         self.at_ms + self.length_ms
     }
 }

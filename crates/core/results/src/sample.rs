@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    CheckIndex, Exchange, Histogram, MetricKind, Recorder, Sample, SeriesKey, Stats, StepIndex,
-    Tags, Unit,
+    CheckIndex, Exchange, Histogram, LoadCause, MetricKind, Recorder, Sample, SeriesKey, Stats,
+    StepIndex, Tags, Unit,
 };
 use hyperscale_model::{EndStatus, JobId, Outcome, Verdict, WallTime};
 use hyperscale_results::{
-    EventRecord, JobResult, SeriesPoint, Summary, SummaryInput, ThresholdView,
+    EventRecord, GeneratorView, JobResult, MeasuredJob, SeriesPoint, Summary, ThresholdView,
 };
-use hyperscale_wire::LoadCause;
 use hyperscale_yaml::{CompileOptions, compile};
 
 const TEST: &str = r#"
@@ -133,25 +132,21 @@ pub(crate) fn result() -> JobResult {
         datacenter: 0,
         unreported_ms: None,
     };
-    let summary = Summary::build(SummaryInput {
-        job,
-        plan: &plan,
-        status: &EndStatus::Completed,
+    let summary = Summary {
         verdict: Verdict::Failed,
-        thresholds: &thresholds,
-        gaps: &[gap],
-        rows: &[],
-        late_requests: 0,
-        inconclusive: None,
-        account: &[],
-        is_incomplete: false,
-        duration: Duration::from_secs(4),
-        running: &[],
-        stats: &total,
-        datacenters: &[],
-        busiest_core: 410,
-        limited: hyperscale_results::GeneratorSaturation::default(),
-    });
+        thresholds: thresholds.into(),
+        partial: true,
+        gaps: vec![gap],
+        generator: GeneratorView { busy_share: 0.41, ..GeneratorView::default() },
+        ..Summary::of_metrics(MeasuredJob {
+            job,
+            plan: &plan,
+            status: &EndStatus::Completed,
+            stats: &total,
+            duration: Duration::from_secs(4),
+            running: &[],
+        })
+    };
     JobResult {
         format: 2,
         written_by: None,
@@ -180,6 +175,7 @@ pub(crate) fn result() -> JobResult {
         screenshots: Vec::new(),
         saved_rows: Vec::new(),
         script_totals: Vec::new(),
+        record: None,
         failing_trial: None,
         idle: Vec::new(),
     }

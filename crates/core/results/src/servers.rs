@@ -107,6 +107,25 @@ pub enum CauseKind {
     Leak,
 }
 
+impl Cause {
+    /// A cause on one of the observed servers.
+    #[must_use]
+    pub fn new(
+        kind: CauseKind,
+        server: &hyperscale_metrics::ObservedServer,
+        subject: &str,
+        text: String,
+    ) -> Self {
+        Self { kind, server: server.name.clone(), subject: subject.to_owned(), text }
+    }
+
+    /// Whether it explains a rise, as opposed to warning of one that may come.
+    #[must_use]
+    pub const fn is_bottleneck(&self) -> bool {
+        !matches!(self.kind, CauseKind::Leak | CauseKind::RepeatedStatement)
+    }
+}
+
 impl ServerSummary {
     /// Its name in a sentence, as in "`app` (Node.js)".
     #[must_use]
@@ -115,7 +134,8 @@ impl ServerSummary {
     }
 }
 
-pub(crate) fn server_in_words(name: &str, software: Option<&str>) -> String {
+/// The name of a server, with its software if that says more.
+pub fn server_in_words(name: &str, software: Option<&str>) -> String {
     let software = software.filter(|software| !software.eq_ignore_ascii_case(name));
     software.map_or_else(|| format!("`{name}`"), |software| format!("`{name}` ({software})"))
 }
@@ -145,6 +165,6 @@ impl StatementSummary {
 }
 
 /// A statement's text, short enough for a sentence.
-pub(crate) fn statement_in_words(text: &str) -> String {
+pub fn statement_in_words(text: &str) -> String {
     format!("`{}`", shortened_name(text, STATEMENT_CHARS_MAX))
 }

@@ -38,16 +38,17 @@ pub fn is_standard_metric(plan: &Plan, name: &str) -> bool {
 }
 
 /// Whether a metric has a time or the outcome of each request of a script.
-pub(crate) fn is_script_request_metric(name: &str) -> bool {
+pub fn is_script_request_metric(name: &str) -> bool {
     is_script_failure_rate(name) || SCRIPT_REQUEST_TIMES.contains(&without_tags(name))
 }
 
-pub(crate) fn is_script_failure_rate(name: &str) -> bool {
+/// Whether a metric is k6's error rate, with or without tags.
+pub fn is_script_failure_rate(name: &str) -> bool {
     without_tags(name) == SCRIPT_FAILURE_RATE
 }
 
 /// Whether a threshold is on a time that includes the wait for the target's response.
-pub(crate) fn is_response_time(threshold: &Threshold) -> bool {
+pub fn is_response_time(threshold: &Threshold) -> bool {
     use BuiltIn::{FirstByte, Latency, ServiceTime};
 
     matches!(BuiltIn::named(&threshold.metric), Some(Latency | ServiceTime | FirstByte))
@@ -55,7 +56,7 @@ pub(crate) fn is_response_time(threshold: &Threshold) -> bool {
 }
 
 /// Whether a threshold singles out some of the requests of its workflows.
-pub(crate) fn selects_some_requests(threshold: &Threshold) -> bool {
+pub fn selects_some_requests(threshold: &Threshold) -> bool {
     let Threshold { metric, filter, .. } = threshold;
     let script_tags = metric.split_once('{').map_or("", |(_, tags)| tags);
     let has_narrow_tag = script_tags

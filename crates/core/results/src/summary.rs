@@ -8,29 +8,30 @@ use hyperscale_metrics::{
     combined_times,
 };
 use hyperscale_model::{Abort, EndStatus, FailureCause, FailureKind, JobId, Verdict};
-use hyperscale_plan::{Action, Plan, Step, walk};
+use hyperscale_plan::{Action, Plan, Step, TimeBase, walk};
 use serde::{Deserialize, Serialize};
 
 use crate::account::AccountView;
 use crate::breakdown::{phases_us, server_timing};
+use crate::claim::Claim;
 use crate::client_verdict::ClientPart;
 use crate::comparison::Comparison;
 use crate::connections::ConnectionSummary;
 use crate::errors::ErrorSummary;
-use crate::generator::{GeneratorView, generator_health};
-use crate::input::SummaryInput;
+use crate::generator::GeneratorView;
+use crate::idle::IdleView;
 use crate::load_limit::{Capacity, Ramp};
 use crate::number::millis;
+use crate::result::JobResult;
 use crate::servers::{Cause, ServerSummary};
+use crate::stages::StageView;
 use crate::standard_metrics::is_standard_metric;
 use crate::status::RunStatus;
 use crate::step_summary::StepSummary;
 use crate::tested::EffectiveTest;
 use crate::threshold::ThresholdView;
-use crate::timeline::{SetupAndTeardown, StageView};
 use crate::totals::{Latency, MetricSummary, Totals};
-use crate::verdict::forced_stop_reason;
-use crate::views::{DatacenterFigures, GapView, RowsView, rows_views};
+use crate::views::{DatacenterFigures, GapView, RowsView};
 use crate::workers::WorkerSummary;
 
 /// The version of [`Summary`]'s layout.
@@ -156,7 +157,10 @@ pub struct Summary {
     /// The load up to which the thresholds passed, if the load is a ramp.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ramp: Option<Ramp>,
-    /// Sentences that describe what changed when latency rose.
+    /// What the run has shown about its target. Absent in results before 0.4.0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub claims: Vec<Claim>,
+    /// The claims as sentences, in the same order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<String>,
     /// Up to three of the findings, which describe the main events.
@@ -186,6 +190,18 @@ pub struct Summary {
     /// The comparison with a baseline, if one was made.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comparison: Option<Comparison>,
+}
+
+/// What ran before and after the load. The summary's duration and its rates leave that out.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
+pub struct SetupAndTeardown {
+    /// Duration of the setup in milliseconds.
+    pub setup_ms: u64,
+    /// Duration of the teardown in milliseconds.
+    pub teardown_ms: u64,
+    /// The requests of both, which the totals include.
+    pub requests: u64,
 }
 
 /// The exit code of a command that replaces another tool.
@@ -239,6 +255,23 @@ pub struct AfterWarmup {
     pub metrics: Vec<MetricSummary>,
 }
 
+impl AfterWarmup {
+    /// The latency of all steps together.
+    #[must_use]
+    pub fn latency(&self) -> Latency {
+        Latency::of_metric(&self.metrics, BuiltIn::Latency)
+    }
+
+    /// The part of the job's duration that followed the warm-up.
+    #[must_use]
+    pub fn duration_ms(&self, result: &JobResult) -> u64 {
+        // Like the job's duration, test time leaves out waits and pauses.
+        let (_, end_ms) = self.during_ms;
+        let end = IdleView::clock(&result.idle).test_time(Duration::from_millis(end_ms));
+        result.summary.duration_ms.saturating_sub(millis(end))
+    }
+}
+
 /// Results of a check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
@@ -253,11 +286,45 @@ pub struct CheckSummary {
     pub failed: u64,
 }
 
+/// The metrics of a whole job, from which its [`Summary`] begins.
+#[derive(Debug, Clone, Copy)]
+pub struct MeasuredJob<'a> {
+    /// ID of the job.
+    pub job: JobId,
+    /// The plan that it ran.
+    pub plan: &'a Plan,
+    /// Its final status.
+    pub status: &'a EndStatus,
+    /// Its metrics.
+    pub stats: &'a Stats<Histogram>,
+    /// The duration of its load.
+    pub duration: Duration,
+    /// The time for which each workflow sent requests, if it ran.
+    pub running: &'a [Option<Duration>],
+}
+
+impl MeasuredJob<'_> {
+    /// The time over which the rates of a step are computed: the running time of its workflow,
+    /// unless that is unknown or zero, or the plan asks for the duration of the whole test.
+    fn time_of(&self, step: StepIndex) -> Duration {
+        if self.plan.policies.time_base == TimeBase::WholeTest {
+            return self.duration;
+        }
+
+        let workflow = self.plan.steps.get(step.get()).map(|step| usize::from(step.workflow.0));
+        match workflow.and_then(|index| *self.running.get(index)?) {
+            Some(length) if !length.is_zero() => length,
+            Some(_) | None => self.duration,
+        }
+    }
+}
+
 impl Summary {
-    /// Computes the summary. Fields that need the time series are left empty.
+    /// Adds up the metrics of a job. It has no verdict, no account of its load, and nothing that
+    /// needs the time series.
     #[must_use]
-    pub fn build(input: SummaryInput<'_>) -> Self {
-        let SummaryInput { plan, stats, .. } = input;
+    pub fn of_metrics(input: MeasuredJob<'_>) -> Self {
+        let MeasuredJob { plan, stats, .. } = input;
         let steps = || stats.steps.iter().map(|(_, step)| step);
         let latency = combined_times(steps(), |step| &step.latency);
         let service_time = combined_times(steps(), |step| &step.service_time);
@@ -268,10 +335,6 @@ impl Summary {
             | EndStatus::TimedOut
             | EndStatus::Completed
             | EndStatus::Skipped { .. } => None,
-        };
-        let (verdict, inconclusive) = match forced_stop_reason(input.status, input.verdict) {
-            Some(reason) => (Verdict::Inconclusive, Some(reason)),
-            None => (input.verdict, input.inconclusive.map(str::to_owned)),
         };
 
         Self {
@@ -287,21 +350,10 @@ impl Summary {
                 Some(FailureCause::Test { abort, .. }) => *abort,
                 _ => None,
             },
-            verdict,
-            inconclusive,
-            thresholds: input.thresholds.to_vec(),
             judged_metrics: better_directions(plan),
-
-            // Whether the test ran as planned.
-            account: input.account.to_vec(),
             never_ran: never_ran(plan, stats),
-            partial: input.is_incomplete || !input.gaps.is_empty(),
-            gaps: input.gaps.to_vec(),
-            rows: rows_views(plan, input.rows),
-            late_requests: input.late_requests,
             duration_ms: millis(input.duration),
-            generator: generator_health(&input),
-            script_warnings: script_warnings(plan, stats),
+            script_warnings: script_warnings(stats),
 
             // What was measured.
             totals: totals_of(stats),
@@ -309,7 +361,6 @@ impl Summary {
             latency_us: Latency::of(&latency),
             service_time_us: Latency::of(&service_time),
             lag_us: Latency::of(&stats.lag),
-            datacenters: input.datacenters.to_vec(),
             steps: steps_of(plan, stats, |step| input.time_of(step)),
             checks: checks_of(plan, stats),
             metrics: MetricSummary::all(
@@ -320,7 +371,17 @@ impl Summary {
                 input.duration,
             ),
 
-            // The gate, the analysis of the series, or a comparison fills these in later.
+            // The analysis or a comparison fills these in.
+            verdict: Verdict::NotEvaluated,
+            inconclusive: None,
+            thresholds: Vec::new(),
+            account: Vec::new(),
+            partial: false,
+            gaps: Vec::new(),
+            rows: Vec::new(),
+            late_requests: 0,
+            generator: GeneratorView::default(),
+            datacenters: Vec::new(),
             unjudged_failures: None,
             setup_and_teardown: None,
             load_started_ms: 0,
@@ -329,6 +390,7 @@ impl Summary {
             apart: None,
             capacity: None,
             ramp: None,
+            claims: Vec::new(),
             findings: Vec::new(),
             key_findings: Vec::new(),
             stages: Vec::new(),
@@ -346,6 +408,14 @@ impl Summary {
             comparison: None,
         }
     }
+
+    /// The milliseconds for which the job ran its setup, its load, and its teardown.
+    #[must_use]
+    pub fn run_ms(&self) -> u64 {
+        let SetupAndTeardown { setup_ms, teardown_ms, .. } =
+            self.setup_and_teardown.unwrap_or_default();
+        self.duration_ms.saturating_add(setup_ms).saturating_add(teardown_ms)
+    }
 }
 
 /// Says why a job ended early, if it did.
@@ -359,7 +429,7 @@ fn describe_end(status: &EndStatus) -> Option<String> {
 }
 
 /// Each distinct warning of the test's scripts.
-fn script_warnings(plan: &Plan, stats: &Stats<Histogram>) -> Vec<String> {
+fn script_warnings(stats: &Stats<Histogram>) -> Vec<String> {
     let distinct: BTreeSet<&str> = stats
         .series
         .iter()
@@ -367,14 +437,12 @@ fn script_warnings(plan: &Plan, stats: &Stats<Histogram>) -> Vec<String> {
         .filter_map(|(key, _)| key.tags.get("error"))
         .collect();
 
-    let mut warnings: Vec<String> = distinct.into_iter().map(str::to_owned).collect();
-    if plan.policies.has_external_requests {
-        warnings.extend(crate::python::timed_in_python(stats));
-    }
-    warnings
+    distinct.into_iter().map(str::to_owned).collect()
 }
 
-pub(crate) fn totals_of(stats: &Stats<Histogram>) -> Totals {
+/// Adds up the counts of all steps.
+#[must_use]
+pub fn totals_of(stats: &Stats<Histogram>) -> Totals {
     let mut totals = Totals {
         iterations: stats.iterations,
         iterations_cut: stats.iterations_cut,
@@ -391,7 +459,7 @@ pub(crate) fn totals_of(stats: &Stats<Histogram>) -> Totals {
 /// Summarizes each step, or each of its named parts. `time_of` gives the divisor of a step's rates.
 ///
 /// A part has those requests of a step that got the same name at run time, as in a script.
-pub(crate) fn steps_of(
+pub fn steps_of(
     plan: &Plan,
     stats: &Stats<Histogram>,
     time_of: impl Fn(StepIndex) -> Duration,
@@ -423,7 +491,9 @@ pub(crate) fn steps_of(
     steps.collect()
 }
 
-pub(crate) fn checks_of(plan: &Plan, stats: &Stats<Histogram>) -> Vec<CheckSummary> {
+/// The results of all checks, including those that scripts define at run time.
+#[must_use]
+pub fn checks_of(plan: &Plan, stats: &Stats<Histogram>) -> Vec<CheckSummary> {
     let checks = stats.checks.iter().filter_map(|(index, counts)| {
         let check = plan.checks.get(index.get())?;
         Some(CheckSummary {
@@ -462,7 +532,7 @@ fn better_directions(plan: &Plan) -> BTreeMap<String, Better> {
 
 /// Request steps that never started a request. Script steps and the steps that clean up after a
 /// failure are exempt, because they may rightly send none.
-pub(crate) fn never_ran(plan: &Plan, stats: &Stats<Histogram>) -> Vec<String> {
+pub fn never_ran(plan: &Plan, stats: &Stats<Histogram>) -> Vec<String> {
     let mut names = Vec::new();
     for workflow in &plan.workflows {
         let mut requests = Vec::new();
@@ -517,8 +587,6 @@ fn step_name(plan: &Plan, index: StepIndex) -> String {
 #[cfg(test)]
 mod tests {
     use hyperscale_metrics::{MetricKind, Unit};
-    use hyperscale_plan::{DataIndex, DataSource, OnEnd, Pick};
-    use hyperscale_wire::RowsUsed;
 
     use super::*;
     use crate::number::nine_digits;
@@ -539,75 +607,5 @@ mod tests {
 
         assert!(json.contains(r#"{"count":40,"sd":0.0300139857}"#), "{json}");
         assert_eq!(serde_json::from_str::<MetricSummary>(&json).unwrap(), metric);
-    }
-
-    #[test]
-    fn dat_01_rows_are_sent_left_or_possibly_sent() {
-        let source = |name: &str, pick, on_end| DataSource {
-            name: name.to_owned(),
-            blob: hyperscale_model::BlobHash([0; 32]),
-            rows: 100,
-            columns: None,
-            pick,
-            on_end,
-            per: hyperscale_plan::Per::Iteration,
-            batch: None,
-        };
-        let data = vec![
-            source("again", Pick::Unique, OnEnd::Recycle),
-            source("users", Pick::Unique, OnEnd::Stop),
-            source("any", Pick::Random, OnEnd::Stop),
-        ];
-        let plan = Plan { data, ..crate::sample::result().plan };
-        let part = |source, sent, possibly_sent| RowsUsed {
-            source: DataIndex(source),
-            sent,
-            possibly_sent,
-        };
-
-        let views = rows_views(&plan, &[part(1, 40, 0), part(1, 20, 7)]);
-
-        assert_eq!(views.len(), 1, "rows that come again are never used up");
-        let RowsView { rows, sent, left, possibly_sent, .. } = views[0];
-        assert_eq!((rows, sent, left, possibly_sent), (100, 60, 33, 7));
-    }
-
-    fn summary_of_stopped_job(abort: Option<Abort>, verdict: Verdict) -> Summary {
-        let sample = crate::sample::result();
-        let cause = FailureCause::Test { message: "no gate responded".to_owned(), abort };
-        Summary::build(SummaryInput {
-            job: sample.summary.job,
-            plan: &sample.plan,
-            status: &EndStatus::Failed { cause },
-            verdict,
-            thresholds: &[],
-            gaps: &[],
-            rows: &[],
-            late_requests: 0,
-            inconclusive: None,
-            account: &[],
-            is_incomplete: false,
-            duration: Duration::from_secs(60),
-            running: &[],
-            stats: &Stats::default(),
-            datacenters: &[],
-            busiest_core: 0,
-            limited: crate::saturation::GeneratorSaturation::default(),
-        })
-    }
-
-    #[test]
-    fn a_test_that_hyperscale_had_to_stop_does_not_pass() {
-        let summary = summary_of_stopped_job(None, Verdict::Passed);
-
-        assert_eq!(summary.verdict, Verdict::Inconclusive);
-        assert!(summary.inconclusive.unwrap().contains("no gate responded"));
-    }
-
-    #[test]
-    fn a_failed_threshold_and_a_scripts_own_abort_keep_their_verdicts() {
-        for (abort, verdict) in [(None, Verdict::Failed), (Some(Abort::Script), Verdict::Passed)] {
-            assert_eq!(summary_of_stopped_job(abort, verdict).verdict, verdict);
-        }
     }
 }

@@ -174,7 +174,7 @@ pub fn threshold_scope(threshold: &Threshold) -> String {
 }
 
 /// A threshold without its limit: `latency.p95`, or `latency.p95 of shop/pay`.
-pub(crate) fn metric_label(threshold: &Threshold) -> String {
+pub fn metric_label(threshold: &Threshold) -> String {
     let written = &threshold.expression;
     // A filter such as `{step=pay}` can contain the same characters as the operator.
     let after_filter = written.rfind('}').unwrap_or(0);
@@ -193,23 +193,23 @@ pub(crate) fn metric_label(threshold: &Threshold) -> String {
 }
 
 /// What a threshold's metric is measured from; `None` if the metric is not built in.
-pub(crate) fn metric_source(threshold: &Threshold) -> Option<Source> {
+pub fn metric_source(threshold: &Threshold) -> Option<Source> {
     BuiltIn::named(&threshold.metric).map(|metric| metric.definition().source)
 }
 
 /// Whether a threshold asks for a value above its limit.
-pub(crate) const fn is_lower_bound(threshold: &Threshold) -> bool {
+pub const fn is_lower_bound(threshold: &Threshold) -> bool {
     matches!(threshold.op, Comparison::Greater | Comparison::GreaterEqual)
 }
 
 /// Whether a threshold is about failed requests, in a test file or in a script.
-pub(crate) fn is_about_failures(threshold: &Threshold) -> bool {
+pub fn is_about_failures(threshold: &Threshold) -> bool {
     threshold.metric == BuiltIn::Failed.definition().name
         || is_script_failure_rate(&threshold.metric)
 }
 
 /// The upper limit of a threshold on the time that responses take.
-pub(crate) fn latency_limit(threshold: &Threshold) -> Option<Duration> {
+pub fn latency_limit(threshold: &Threshold) -> Option<Duration> {
     let is_upper = matches!(threshold.op, Comparison::Less | Comparison::LessEqual);
     let seconds =
         if threshold.unit == Unit::SECONDS { threshold.value } else { threshold.value / 1e3 };
@@ -218,7 +218,7 @@ pub(crate) fn latency_limit(threshold: &Threshold) -> Option<Duration> {
 }
 
 /// Whether the requests of a step may count toward a threshold. Only the filters for names can tell.
-pub(crate) fn covers_step(threshold: &Threshold, name: &str) -> bool {
+pub fn covers_step(threshold: &Threshold, name: &str) -> bool {
     let Threshold { metric, filter, .. } = threshold;
     let (workflow, _) = name.split_once('/').unwrap_or((name, ""));
     let script_tags = metric.split_once('{').map_or("", |(_, tags)| tags.trim_end_matches('}'));
@@ -268,7 +268,7 @@ pub fn is_failed_by_step(threshold: &Threshold, step: &StepSummary) -> bool {
 
 /// Whether a threshold makes no sense for a part of a run. Counts and rates grow with time or load,
 /// so only a limit of zero applies to each part as it does to the whole.
-pub(crate) fn needs_whole_run(threshold: &Threshold) -> bool {
+pub fn needs_whole_run(threshold: &Threshold) -> bool {
     let is_total = matches!(threshold.aggregate, Aggregate::Count | Aggregate::Rate);
     (is_total && threshold.value > 0.0) || threshold.aggregate == Aggregate::Growth
 }

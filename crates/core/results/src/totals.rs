@@ -50,11 +50,7 @@ impl MetricSummary {
 
     /// All metrics of a job: the built-in ones, then all others, and their series if a metric has
     /// several.
-    pub(crate) fn all(
-        plan: &Plan,
-        scope: DatacenterMetrics<'_, Histogram>,
-        over: Duration,
-    ) -> Vec<Self> {
+    pub fn all(plan: &Plan, scope: DatacenterMetrics<'_, Histogram>, over: Duration) -> Vec<Self> {
         let mut metrics = Vec::new();
         for metric in BuiltIn::ALL.iter() {
             let name = metric.definition().name;

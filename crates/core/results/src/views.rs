@@ -1,9 +1,7 @@
 //! What the summary and the live view both show: datacenters, gaps, and rows of data.
 
-use hyperscale_metrics::{Histogram, Stats, combined_times};
+use hyperscale_metrics::{Histogram, LoadCause, Stats, combined_times};
 use hyperscale_model::{EndStatus, Outcome};
-use hyperscale_plan::{DataIndex, OnEnd, Pick, Plan};
-use hyperscale_wire::{LoadCause, RowsUsed};
 use serde::{Deserialize, Serialize};
 
 use crate::totals::Latency;
@@ -135,26 +133,4 @@ pub struct RowsView {
     pub left: u64,
     /// Rows that a lost worker may or may not have used.
     pub possibly_sent: u64,
-}
-
-/// The usage of unique rows, summed over the reports of all parts.
-#[must_use]
-pub fn rows_views(plan: &Plan, used: &[RowsUsed]) -> Vec<RowsView> {
-    let sources = (plan.data.iter().enumerate())
-        .filter(|(_, source)| source.pick == Pick::Unique && source.on_end == OnEnd::Stop);
-
-    let views = sources.filter_map(|(index, source)| {
-        let rows = plan.rows_to_draw(DataIndex(u16::try_from(index).ok()?))?;
-        let of_source = || used.iter().filter(|used| used.source.get() == index);
-        let sent: u64 = of_source().map(|used| used.sent).sum();
-        let possibly_sent: u64 = of_source().map(|used| used.possibly_sent).sum();
-        Some(RowsView {
-            source: source.name.clone(),
-            rows,
-            sent,
-            left: rows.saturating_sub(sent).saturating_sub(possibly_sent),
-            possibly_sent,
-        })
-    });
-    views.collect()
 }

@@ -97,6 +97,14 @@ pub struct PartScheduling {
     pub worker_shortfalls: Vec<WorkerShortfall>,
 }
 
+impl PartScheduling {
+    /// The time that all extensions add to the job's deadline.
+    #[must_use]
+    pub fn deadline_extension(&self) -> Duration {
+        self.deadline_extensions.iter().map(|extension| extension.by).sum()
+    }
+}
+
 /// The workers that a waiting part needs, compared with those of its datacenter.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]

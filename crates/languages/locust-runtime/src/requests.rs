@@ -312,7 +312,7 @@ fn ending_of(failure: &Failure) -> Ending {
             | FailureKind::Renegotiation,
         ) => Ending::Declined,
         (Outcome::Tls, _) => Ending::Handshake,
-        (Outcome::Connect, _) if says("no connection within") => Ending::ConnectTimeout,
+        (_, FailureKind::ConnectTimeout) => Ending::ConnectTimeout,
         (Outcome::Connect, _) => Ending::Unreachable,
         (Outcome::Dns, _) => Ending::NoSuchHost,
         (Outcome::Timeout, _) => Ending::Timeout,

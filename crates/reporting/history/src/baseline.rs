@@ -4,10 +4,10 @@
 //! the earlier runs are replayed from the oldest, and each replaces the baseline unless it may be
 //! worse. Simply taking the previous run would make a regression the norm for the next one.
 
-use hyperscale_model::{JobId, Verdict};
-use hyperscale_results::compare::{
+use hyperscale_analysis::compare::{
     ComparedRun, Comparison, Flaw, MismatchKind, Tolerance, accept, compare,
 };
+use hyperscale_model::{JobId, Verdict};
 use hyperscale_results::{JobResult, RunOutcome, Summary};
 use rusqlite::params;
 

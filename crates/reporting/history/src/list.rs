@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use hyperscale_analysis::compare::usual_change;
 use hyperscale_api::{Counts, Page, Query, Run, TestRuns};
 use hyperscale_model::{JobId, WallTime};
 use hyperscale_results::RunOutcome;
-use hyperscale_results::compare::usual_change;
 use rusqlite::{Connection, OptionalExtension as _, Row, params, params_from_iter};
 
 use crate::History;

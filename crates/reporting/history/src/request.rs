@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use hyperscale_analysis::compare::Tolerance;
 use hyperscale_api::Query;
 use hyperscale_model::{ClientId, JobId};
-use hyperscale_results::compare::Tolerance;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::to_vec;
 

@@ -1,10 +1,9 @@
+use hyperscale_analysis::compare::Comparison;
 use hyperscale_api::{Page, Query};
 use hyperscale_metrics::{Histogram, Recorder, Sample, Stats, StepIndex};
 use hyperscale_model::{EndStatus, Outcome, SplitMix, Verdict};
-use hyperscale_results::compare::Comparison;
 use hyperscale_results::{
-    Annotation, AnnotationContent, ClientVerdict, GeneratorSaturation, RunOutcome, SeriesPoint,
-    Summary, SummaryInput,
+    Annotation, AnnotationContent, ClientVerdict, MeasuredJob, RunOutcome, SeriesPoint, Summary,
 };
 use hyperscale_yaml::{CompileOptions, compile};
 
@@ -35,25 +34,17 @@ fn run_with(name: &str, minutes: u64, verdict: Verdict, series: Vec<SeriesPoint>
     let plan = compile(test.as_bytes(), &options).unwrap().plan;
     let created = NOW - minutes * 60_000;
     let job = JobId::from_parts(created, 0);
-    let summary = Summary::build(SummaryInput {
-        job,
-        plan: &plan,
-        status: &EndStatus::Completed,
+    let summary = Summary {
         verdict,
-        thresholds: &[],
-        gaps: &[],
-        rows: &[],
-        late_requests: 0,
-        inconclusive: None,
-        account: &[],
-        is_incomplete: false,
-        duration: Duration::from_secs(5),
-        running: &[],
-        stats: &figures,
-        datacenters: &[],
-        busiest_core: 0,
-        limited: GeneratorSaturation::default(),
-    });
+        ..Summary::of_metrics(MeasuredJob {
+            job,
+            plan: &plan,
+            status: &EndStatus::Completed,
+            stats: &figures,
+            duration: Duration::from_secs(5),
+            running: &[],
+        })
+    };
     JobResult {
         format: 2,
         written_by: None,
@@ -70,6 +61,7 @@ fn run_with(name: &str, minutes: u64, verdict: Verdict, series: Vec<SeriesPoint>
         screenshots: Vec::new(),
         saved_rows: Vec::new(),
         script_totals: Vec::new(),
+        record: None,
         failing_trial: None,
         idle: Vec::new(),
     }

@@ -96,8 +96,9 @@ struct Sent {
 impl<'a> SeriesWriter<'a> {
     fn new(result: &'a JobResult) -> Self {
         let comparison = result.summary.comparison.as_ref();
-        let baseline =
-            comparison.map(|comparison| comparison.in_words().trim_end().replace('\n', ";"));
+        let baseline = comparison.map(|comparison| {
+            hyperscale_wording::comparison_text(comparison).trim_end().replace('\n', ";")
+        });
         Self { result, text: String::new(), baseline }
     }
 

@@ -7,31 +7,61 @@
 #[cfg(test)]
 mod tests;
 
+use std::fmt;
+
 use hyperscale_metrics::{FlowMetric, LoadCause};
 use hyperscale_model::{Outcome, Verdict};
 use hyperscale_results::{
     AccountView, MetricSummary, RunStatus, Summary, ToolExit, Totals, count, plain, pluralize,
     required_request_name, share,
 };
+use serde::Serialize;
 
 use crate::failures::SCRIPT_ERRORS;
 
 /// The headline mentions unanswered requests and exceptions if they are at least 1 in `MANY_FROM`.
 const MANY_FROM: u64 = 20;
 
+/// The verdict with its reason.
+#[derive(Debug, Clone, Serialize)]
+pub(crate) struct Headline {
+    /// Such as `PASSED`. The answer of a capacity search has none.
+    pub(crate) word: Option<String>,
+    pub(crate) reason: String,
+}
+
+impl Headline {
+    pub(crate) fn new(word: &str, reason: String) -> Self {
+        Self { word: Some(word.to_owned()), reason }
+    }
+}
+
+impl fmt::Display for Headline {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let separator = if self.word.is_some() && !self.reason.is_empty() { ": " } else { "" };
+        write!(f, "{}{separator}{}", self.word.as_deref().unwrap_or_default(), self.reason)
+    }
+}
+
 /// The verdict in a line.
 #[must_use]
 pub fn headline(summary: &Summary) -> String {
+    headline_of(summary).to_string()
+}
+
+pub(crate) fn headline_of(summary: &Summary) -> Headline {
     if let Some(ToolExit { tool, code: 0 }) = &summary.tool_exit
         && is_cancelled_before_load(summary)
     {
-        return format!("CANCELLED: the load never started; the exit code is 0, as in {tool}");
+        let reason = format!("the load never started; the exit code is 0, as in {tool}");
+        return Headline::new("CANCELLED", reason);
     }
 
     // The verdict decides if the job completed, lost its Locust master, or takes its exit code from
     // another tool's rules. Otherwise, the line gives the cause of the early end.
     let is_decided = summary.is_decided_by_verdict();
-    let mut line = if is_decided { verdict_text(summary) } else { status_text(summary) };
+    let Headline { word, reason: mut line } =
+        if is_decided { verdict_text(summary) } else { status_text(summary) };
 
     // The statistics of a capacity search are only those of one trial, so they get no caveats.
     let mut caveats = Vec::new();
@@ -56,7 +86,7 @@ pub fn headline(summary: &Summary) -> String {
     {
         line += &format!(" ({})", plain(cause));
     }
-    line
+    Headline { word, reason: line }
 }
 
 fn is_cancelled_before_load(summary: &Summary) -> bool {
@@ -185,13 +215,15 @@ pub(crate) fn count_of(metrics: &[MetricSummary], counter: &str) -> u64 {
 
 /// The verdict and its reason. A finished capacity search states the rate that it found instead.
 /// `plain` makes a text safe to print: the result has no control characters.
-fn verdict_text(summary: &Summary) -> String {
+fn verdict_text(summary: &Summary) -> Headline {
     let search = summary.capacity.as_ref().filter(|capacity| capacity.ended.is_some());
     let written = summary.thresholds.iter().filter(|threshold| !threshold.is_implicit).count();
     let has_compared_builds = summary.comparison.as_ref().is_some_and(|it| it.is_paired);
 
     let (word, reason) = match summary.verdict {
-        Verdict::Passed if let Some(search) = search => return plain(&search.text),
+        Verdict::Passed if let Some(search) = search => {
+            return Headline { word: None, reason: plain(&search.text) };
+        }
         Verdict::Passed | Verdict::NotEvaluated if written == 0 && has_compared_builds => {
             ("PASSED", "the new build is not worse than the old one".to_owned())
         }
@@ -213,8 +245,11 @@ fn verdict_text(summary: &Summary) -> String {
     // `hyperscale k6` and `hyperscale locust` can exit with 0 despite the verdict, as the original
     // tool would.
     match summary.accepted_by() {
-        Some(tool) => format!("DONE: the exit code is 0, as in {tool}, but {}", plain(&reason)),
-        None => format!("{word}: {}", plain(&reason)),
+        Some(tool) => Headline::new(
+            "DONE",
+            format!("the exit code is 0, as in {tool}, but {}", plain(&reason)),
+        ),
+        None => Headline::new(word, plain(&reason)),
     }
 }
 
@@ -264,15 +299,12 @@ fn failure_reason(summary: &Summary) -> String {
 }
 
 /// The headline of a job that ended early.
-fn status_text(summary: &Summary) -> String {
-    let mut line = summary.status.as_str().to_uppercase().replace('_', " ");
-    if let Some(cause) = &summary.cause {
-        line += &format!(": {cause}");
-    }
+fn status_text(summary: &Summary) -> Headline {
+    let mut line = summary.cause.clone().unwrap_or_default();
 
     // A failed threshold gives the exit code even if the job was cancelled or has timed out.
     if summary.verdict == Verdict::Failed && summary.status != RunStatus::Failed {
         line += &format!("; FAILED: {}", plain(&failure_reason(summary)));
     }
-    line
+    Headline::new(&summary.status.as_str().to_uppercase().replace('_', " "), line)
 }

@@ -239,7 +239,7 @@ fn baseline_case(summary: &Summary) -> Option<TestCase<'_>> {
         return None;
     };
 
-    let output = summary.comparison.as_ref().map(|comparison| comparison.in_words());
+    let output = summary.comparison.as_ref().map(hyperscale_wording::comparison_text);
     Some(TestCase { output, ..TestCase::new("baseline", outcome) })
 }
 
@@ -310,7 +310,7 @@ fn output_lines(result: &JobResult) -> Vec<String> {
     }
     if let Some(capacity) = &summary.capacity {
         lines.push(capacity.text.clone());
-        lines.extend(capacity.users_text());
+        lines.extend(hyperscale_wording::users_text(capacity));
         lines.extend(capacity.bottleneck.iter().map(|bottleneck| bottleneck.text.clone()));
         lines.extend_from_slice(&capacity.broke);
     }

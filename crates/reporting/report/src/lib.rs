@@ -10,6 +10,7 @@
 //! Everything here is a pure function. The crate writes no files, and evaluates no thresholds: the
 //! result already has its verdict.
 
+mod chart_order;
 mod csv;
 mod failures;
 mod headline;
@@ -44,3 +45,5 @@ pub use view::table::Table;
 pub use view::thresholds::{threshold_sign, threshold_value};
 pub use view::totals::metric_text;
 pub use view::warnings::summary_warnings;
+
+pub use crate::chart_order::OrderedCharts;

@@ -7,7 +7,9 @@ use hyperscale_model::Verdict;
 use hyperscale_results::{
     Change, Comparison, JobResult, Summary, amount, count, plain, share, signed_percent, us,
 };
+use hyperscale_wording::{outcome_word, tolerance_text};
 
+use crate::headline::Headline;
 use crate::terminal::wrapped_summary_text;
 use crate::view::ReportView;
 use crate::view::measured::Measured;
@@ -27,7 +29,7 @@ pub fn markdown(result: &JobResult) -> String {
     let summary = &result.summary;
     let view = ReportView::of(result);
     let mut parts =
-        vec![format!("### {} {}", sign(summary), inline_code(&view.name)), verdict(&view.headline)];
+        vec![format!("### {} {}", sign(summary), inline_code(&view.name)), verdict(&view.verdict)];
 
     parts.extend(
         view.tested.iter().map(|item| format!("{}: {}", item.label, inline_code(&item.value))),
@@ -59,7 +61,7 @@ pub fn markdown(result: &JobResult) -> String {
 
     let totals = view.totals.iter().map(|item| format!("{}: {}", item.label, item.value)).collect();
     let of_baseline = summary.comparison.iter().filter(|comparison| !comparison.is_paired);
-    let baseline = of_baseline.map(Comparison::in_words).collect();
+    let baseline = of_baseline.map(hyperscale_wording::comparison_text).collect();
     // Warnings say why the statistics may mislead, and findings say what the run has shown about
     // the target. The baseline is an earlier run with which this one was compared.
     let lists = [
@@ -93,10 +95,10 @@ fn builds_section(comparison: &Comparison) -> Vec<String> {
     let mismatches = comparison.mismatches.iter().map(|mismatch| &mismatch.text);
     let remarks: Vec<String> =
         mismatches.chain(&comparison.conditions).map(|text| inline_code(text)).collect();
-    let tolerance = comparison.tolerance_in_words();
+    let tolerance = tolerance_text(comparison);
     let title = format!(
         "Against the old build, with a tolerance of {tolerance}: {}",
-        verdict(&comparison.headline)
+        verdict(&Headline::new(outcome_word(comparison.outcome), comparison.reason.clone()))
     );
     std::iter::once(title).chain(table(head, rows.collect())).chain(remarks).collect()
 }
@@ -167,12 +169,10 @@ fn sign(summary: &Summary) -> &'static str {
 }
 
 /// The headline, with its first word in bold.
-fn verdict(headline: &str) -> String {
-    match headline.split_once(": ") {
-        Some((word, rest)) if word.chars().all(|c| c.is_ascii_uppercase() || c == ' ') => {
-            format!("**{word}**: {}", inline_code(rest))
-        }
-        _ => inline_code(headline),
+fn verdict(Headline { word, reason }: &Headline) -> String {
+    match word {
+        Some(word) => format!("**{word}**: {}", inline_code(reason)),
+        None => inline_code(reason),
     }
 }
 

@@ -5,6 +5,7 @@ use std::borrow::Borrow;
 use hyperscale_results::{ChartPlan, ChartWindow, JobResult};
 use serde_json::{Value, json};
 
+use crate::chart_order::OrderedCharts;
 use crate::headline::{load_caveats, uncovered_failures_text};
 use crate::metric_charts::metric_charts;
 use crate::view::ReportView;
@@ -62,17 +63,18 @@ fn texts(result: &JobResult) -> Value {
         "metrics": metrics,
         "notes": notes,
         "caveats": load_caveats(summary),
-        "target": result.target_metrics,
-        "own": metric_charts(result),
+        "target": result.target_metrics.as_ref().map(|it| OrderedCharts::of(it, &summary.claims)),
+        "own": metric_charts(result).as_ref().map(|it| OrderedCharts::of(it, &[])),
         "idle": result.idle,
     })
 }
 
 #[cfg(test)]
 mod tests {
+    use hyperscale_results::RowsView;
+
     use super::*;
     use crate::{sample, summary_text};
-    use hyperscale_results::RowsView;
 
     #[test]
     fn dat_01_custom_metrics_and_unique_rows_are_shown_as_text() {

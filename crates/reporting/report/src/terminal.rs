@@ -42,7 +42,7 @@ pub fn closing_lines(result: &JobResult, text: &str, is_terminal: bool) -> Vec<S
         return Vec::new();
     }
 
-    let headline = full_headline(&result.summary);
+    let headline = full_headline(&result.summary).to_string();
     let mut screen = Screen::new(if is_terminal { Wrapping::On } else { Wrapping::Off });
     screen.sentence("", &headline);
     if let Some(limit) = Limit::of(&result.summary, &headline) {

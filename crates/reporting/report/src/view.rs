@@ -21,7 +21,7 @@ pub(crate) mod warnings;
 use hyperscale_results::{EffectiveTest, JobResult, RampUnit, Summary, plain, shortened};
 use serde::Serialize;
 
-use crate::headline::headline;
+use crate::headline::{Headline, headline_of};
 use crate::view::answer::Limit;
 use crate::view::measured::Measured;
 use crate::view::table::Table;
@@ -35,6 +35,8 @@ const OVERRIDE_CHARS_MAX: usize = 120;
 #[derive(Debug, Clone, Serialize)]
 pub struct ReportView {
     pub(crate) headline: String,
+    /// The headline in its parts.
+    pub(crate) verdict: Headline,
     pub(crate) name: String,
     /// The target, the environment, and the overrides, as far as the run has them.
     pub(crate) tested: Vec<Item>,
@@ -74,7 +76,8 @@ impl ReportView {
         let summary = &result.summary;
         let measured = Measured::of(result);
         let request_errors = result.reported_errors();
-        let headline = full_headline(summary);
+        let verdict = full_headline(summary);
+        let headline = verdict.to_string();
         let limit = Limit::of(summary, &headline);
         let (findings, more_findings) = answer::findings(summary, &headline, limit.as_ref());
 
@@ -110,12 +113,14 @@ impl ReportView {
             limit,
             notes: notes::notes(result),
             headline,
+            verdict,
         }
     }
 }
 
-pub(crate) fn full_headline(summary: &Summary) -> String {
-    plain(&headline(summary)) + partial_remark(summary)
+pub(crate) fn full_headline(summary: &Summary) -> Headline {
+    let Headline { word, reason } = headline_of(summary);
+    Headline { word, reason: plain(&reason) + partial_remark(summary) }
 }
 
 fn tested(test: &EffectiveTest) -> Vec<Item> {

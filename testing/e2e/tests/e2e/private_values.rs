@@ -165,7 +165,7 @@ impl Case {
         let mut words = vec![format!("input/{file}"), "--env-file=input/app.env".to_owned()];
         words.push(format!("--env={}={}", of_flag.name, of_flag.value));
         words.extend(
-            ["json", "html", "markdown", "junit", "csv", "failures"]
+            ["json", "html", "markdown", "junit", "csv", "failures", "record"]
                 .map(|kind| format!("--out={kind}=out.{kind}")),
         );
         words.extend(flags);
@@ -189,6 +189,7 @@ impl Case {
     fn expect_hidden(&self, world: &World, shown: &str) {
         let mut places = vec![("the output".to_owned(), shown.to_owned())];
         read_files(&world.path(""), &mut places);
+        places.push(("the record".to_owned(), unpacked_record(&world.path("out.record"))));
 
         for (place, text) in &places {
             for value in self.sent.iter().chain([&self.unread.value]) {
@@ -201,6 +202,14 @@ impl Case {
         let variables = &read_json(&world.path("out.json"))["test"]["variables"];
         assert_eq!(variables[&self.of_shell.name], "***");
     }
+}
+
+fn unpacked_record(path: &Path) -> String {
+    let file = std::fs::read(path).unwrap();
+    let packed = file.splitn(2, |byte| *byte == b'\n').nth(1).unwrap();
+    let mut unpacked = Vec::new();
+    std::io::copy(&mut flate2::read::GzDecoder::new(packed), &mut unpacked).unwrap();
+    String::from_utf8_lossy(&unpacked).into_owned()
 }
 
 fn read_files(folder: &Path, texts: &mut Vec<(String, String)>) {

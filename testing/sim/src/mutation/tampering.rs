@@ -8,14 +8,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use hyperscale_analysis::{max_missing, verdict};
 use hyperscale_metrics::{LoadCause, SparseHistogram, Stats, WindowStats};
 use hyperscale_model::{
     AttemptId, DeltaSeq, EndStatus, Fence, JobId, NodeId, PartId, ProgressSeq, SlowWork, Time,
     Verdict,
 };
-use hyperscale_plan::Slice;
-use hyperscale_plan::{ScaleLevel, Supply};
-use hyperscale_results::{JobResult, max_missing, verdict};
+use hyperscale_plan::{ScaleLevel, Slice, Supply};
+use hyperscale_results::JobResult;
 use hyperscale_wire::{
     Assignment, AttemptHistory, AttemptPhase, BetweenPeers, DatacenterStatus, GateToGate,
     GateToManager, InheritedProgress, ManagerToGate, ManagerToWorker, Message, PartReport,

@@ -5,10 +5,11 @@
 
 use std::fmt;
 
+use hyperscale_analysis::max_missing;
 use hyperscale_metrics::LoadCause;
 use hyperscale_model::{Verdict, WorkflowIndex};
 use hyperscale_plan::{Load, LoadKind, Slice, Split, Workflow};
-use hyperscale_results::{AccountView, JobResult, max_missing};
+use hyperscale_results::{AccountView, JobResult};
 
 use crate::invariant::{CheckResult, violation};
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use hyperscale_analysis::max_missing;
 use hyperscale_model::Outcome;
 use hyperscale_plan::{Aggregate, DatacenterFilter, Threshold};
-use hyperscale_results::max_missing;
 
 use super::case::{Case, LATENCY_LIMIT};
 use crate::scenario::datacenter_name;

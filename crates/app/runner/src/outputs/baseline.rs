@@ -2,10 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use hyperscale_plan::Plan;
-use hyperscale_results::compare::{
+use hyperscale_analysis::compare::{
     ComparedRun, Comparison, Flaw, MismatchKind, Tolerance, accept, compare_with_runs,
 };
+use hyperscale_plan::Plan;
 use hyperscale_results::{ClientVerdict, Conclusion, JobResult, Summary, plain};
 use hyperscale_system::files::{is_same_destination, recheck_claims};
 
@@ -265,7 +265,7 @@ impl Baseline {
                 (_, 0) => comparison.before.to_string(),
                 (_, runs) => format!("a baseline of {runs} runs"),
             };
-            return Some(ClientVerdict::worse(&baseline_name, comparison.reason()));
+            return Some(ClientVerdict::worse(&baseline_name, &comparison.reason));
         }
 
         let is_alarming = comparison.is_some_and(Comparison::is_alarming);
@@ -327,7 +327,7 @@ impl BaselineOutcome {
     /// Shows what changed.
     pub(crate) fn show(&self) -> Result<(), Failure> {
         let Some(comparison) = &self.comparison else { return Ok(()) };
-        for line in comparison.in_words().lines().map(plain) {
+        for line in hyperscale_wording::comparison_text(comparison).lines().map(plain) {
             print(&line, self.is_stdout_taken)?;
         }
         if comparison.is_worse && self.uses_marked_run {

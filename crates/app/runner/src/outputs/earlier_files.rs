@@ -13,7 +13,7 @@ use super::files::Out;
 use crate::exit::{Exit, Failure};
 
 /// How the files of each kind of output begin.
-const OUTPUT_STARTS: [&str; 12] = [
+const OUTPUT_STARTS: [&str; 13] = [
     "{\n  \"schema\":",
     "at_ms,length_ms,",
     "step,requests,",
@@ -24,6 +24,7 @@ const OUTPUT_STARTS: [&str; 12] = [
     "### ",
     "{\"time\":",
     "time_unix_ms,",
+    "hyperscale-record ",
     "metric_name,",
     "{\"type\":\"Metric\"",
 ];

@@ -5,6 +5,8 @@ mod parsing;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use hyperscale_outputs::{InvalidDestination, Output, SampleOutput};
 use hyperscale_page::html;
 use hyperscale_plan::SavedFile;
@@ -108,7 +110,8 @@ impl Out {
             | Kind::Errors
             | Kind::Html
             | Kind::Junit
-            | Kind::Markdown => true,
+            | Kind::Markdown
+            | Kind::Record => true,
         };
         (has_file && !self.is_stdout() && !is_device(&self.path)).then_some(&self.path)
     }
@@ -136,6 +139,7 @@ impl Out {
             Kind::Html => "html",
             Kind::Junit => "junit",
             Kind::Markdown => "markdown",
+            Kind::Record => "record",
         };
         format!("the output `{kind}`")
     }
@@ -158,6 +162,7 @@ impl Out {
             Kind::Errors => "errors",
             Kind::Junit => "junit",
             Kind::Markdown => "markdown",
+            Kind::Record => "record",
         };
         Some((content, &self.path))
     }
@@ -171,13 +176,13 @@ impl Out {
         !self.is_streaming() && !self.is_stdout() && !is_device(&self.path)
     }
 
-    pub(super) fn write(&self, text: &str) -> Result<(), Failure> {
+    pub(super) fn write(&self, content: impl AsRef<[u8]>) -> Result<(), Failure> {
         let written = if self.is_stdout() {
-            std::io::stdout().write_all(text.as_bytes())
+            std::io::stdout().write_all(content.as_ref())
         } else {
             // Rows have values from the target's responses, such as the tokens of test accounts.
             let readers = if self.has_rows() { Readers::OnlyOwner } else { Readers::Usual };
-            OutputFile::claimed(&self.path)?.replace(text.as_bytes(), readers)
+            OutputFile::claimed(&self.path)?.replace(content.as_ref(), readers)
         };
         match written {
             Err(error) if self.is_stdout() && is_reader_gone(&error) => Ok(()),
@@ -220,6 +225,8 @@ enum Kind {
     Html,
     Junit,
     Markdown,
+    /// The facts of the run, from which it can be judged again.
+    Record,
     /// Streams metrics while the test runs. The path is the address of the metrics backend.
     Stream(&'static str),
     /// Records each measurement in one of k6's formats. The path is empty unless it writes a file.
@@ -328,9 +335,19 @@ pub fn write(outs: &[Out], result: &JobResult) -> Result<(), Failure> {
             Kind::Html => html(result),
             Kind::Junit => junit(result),
             Kind::Markdown => markdown(result),
+            Kind::Record => return out.write(record_file(result)?),
         };
-        out.write(&text)
+        out.write(text)
     })
+}
+
+fn record_file(result: &JobResult) -> Result<Vec<u8>, Failure> {
+    let Some(encoded) = &result.record else {
+        let message = "this run has no record, because it is very large or older than 0.4.0; \
+                       write its summary with --out json instead";
+        return Err(Failure::new(Exit::Io, message));
+    };
+    STANDARD.decode(encoded).map_err(|error| Failure::internal("cannot read the record", &error))
 }
 
 /// Writes every output, even after one has failed. Returns the last failure, and prints the others.
@@ -350,14 +367,15 @@ pub(crate) const SUITE_KINDS: [&str; 3] = ["json", "junit", "markdown"];
 /// Writes outputs of the [`SUITE_KINDS`].
 pub(crate) fn write_suite(outs: &[Out], suite: &Suite) -> Result<(), Failure> {
     write_each(outs, |out| match out.kind {
-        Kind::Json => out.write(&format!("{:#}\n", suite.json())),
-        Kind::Junit => out.write(&suite.junit()),
-        Kind::Markdown => out.write(&suite.markdown()),
+        Kind::Json => out.write(format!("{:#}\n", suite.json())),
+        Kind::Junit => out.write(suite.junit()),
+        Kind::Markdown => out.write(suite.markdown()),
         Kind::Csv
         | Kind::Steps
         | Kind::Stages
         | Kind::Errors
         | Kind::Html
+        | Kind::Record
         | Kind::Stream(_)
         | Kind::Samples(_)
         | Kind::Page(_)

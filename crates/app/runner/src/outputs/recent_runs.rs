@@ -2,13 +2,13 @@
 //!
 //! The client reads the runs and compares them itself, so this works with gates of any release.
 
+use hyperscale_analysis::compare::{
+    ComparedRun, Comparison, Flaw, Tolerance, compare_with_runs, may_have_regressed,
+};
 use hyperscale_api::{Query, Run};
 use hyperscale_client::Api;
 use hyperscale_history::History;
 use hyperscale_model::JobId;
-use hyperscale_results::compare::{
-    ComparedRun, Comparison, Flaw, Tolerance, compare_with_runs, may_have_regressed,
-};
 use hyperscale_results::{JobResult, RunOutcome, plain};
 
 use crate::exit::Failure;

@@ -1,7 +1,8 @@
 //! What a search has found so far, which is reported however the search ends.
 
+use hyperscale_analysis::{abandon_search, end_search};
 use hyperscale_plan::{Search, SearchEnd};
-use hyperscale_results::{JobResult, abandon_search, end_search};
+use hyperscale_results::JobResult;
 
 use crate::exit::{Exit, Failure};
 

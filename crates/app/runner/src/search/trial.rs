@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use hyperscale_analysis::{OverloadMonitor, TrialProgress};
 use hyperscale_client::{Api, ApiError, Follower, PROPAGATION_TIMEOUT, Progress};
 use hyperscale_model::JobId;
 use hyperscale_plan::Order;
-use hyperscale_results::{
-    EventRecord, JobResult, LiveView, OverloadMonitor, TrialProgress, duration, plain,
-};
+use hyperscale_results::{EventRecord, JobResult, LiveView, duration, plain};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::findings::{interrupted, out_of_time};

@@ -17,6 +17,10 @@ impl NodeNames {
         self.0.get(&node).cloned().unwrap_or_else(|| node.to_string())
     }
 
+    pub(crate) const fn all(&self) -> &BTreeMap<NodeId, String> {
+        &self.0
+    }
+
     pub(super) fn learn(&mut self, status: &DatacenterStatus) {
         for node in status.nodes.iter().filter(|node| !node.name.is_empty()) {
             if self.0.len() >= NAMES_MAX && !self.0.contains_key(&node.node) {

@@ -39,6 +39,7 @@ impl Gate {
         batch.warmup_windows = owned.warmup_windows(state, &batch);
         if owned.statistics.add(&batch) {
             owned.rates.add(now, &batch, owned.statistics.series().window());
+            owned.recent.forget(&owned.statistics, batch.window);
             owned.changes.push(Change::Batch(batch));
             owned.note_advance(now, part.part);
         } else if let Some(counted) = owned.statistics.watermarks_after_refusal(&batch) {

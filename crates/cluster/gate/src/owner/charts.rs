@@ -1,9 +1,10 @@
-//! The charts of a job: complete for its result, or page by page for watchers and outputs.
+//! The charts of a running job, page by page for watchers and outputs.
 
 use std::time::Duration;
 
+use hyperscale_analysis::Timeline;
 use hyperscale_metrics::{SparseHistogram, TargetMetrics, Values};
-use hyperscale_results::{ChartPlan, ChartWindow, Charts, Schedule, metrics_over_time};
+use hyperscale_results::{ChartPlan, ChartWindow, Schedule, metrics_over_time};
 
 use crate::chart_update::{ChartCursor, ChartUpdate};
 use crate::owner::OwnedJob;
@@ -17,14 +18,6 @@ const TARGET_EVERY: u64 = 8;
 const CHART_CELLS_MAX: usize = 2_000;
 
 impl OwnedJob {
-    /// All charts of a job, for its result.
-    pub(super) fn all_charts(&self, schedule: &Schedule<'_>) -> Charts {
-        let points = self.statistics.charts().iter();
-        let windows =
-            points.map(|(at, length, point)| schedule.window(at, length, point)).collect();
-        Charts { windows, datacenters: schedule.datacenters().to_vec() }
-    }
-
     /// The next update of the charts for a client that has received everything up to `seen`.
     pub(super) fn new_charts(
         &self,
@@ -32,7 +25,8 @@ impl OwnedJob {
         elapsed: Duration,
         seen: ChartCursor,
     ) -> ChartUpdate {
-        let schedule = self.live_timeline(state, elapsed).schedule();
+        let record = self.record(state, elapsed);
+        let schedule = Timeline::live(&record).schedule();
         let (windows, cursor) = self.new_windows(&schedule, seen);
 
         let datacenters = schedule.datacenters().to_vec();

@@ -1,12 +1,13 @@
 //! End of a job: thresholds, deadline, and completion.
 
+use hyperscale_analysis::watch_thresholds;
 use hyperscale_model::{EndStatus, JobId, PartId, PartIndex, Time};
 use hyperscale_plan::Plan;
+use hyperscale_record::RunEnd;
 use hyperscale_wire::GateToManager;
 
 use crate::owner::OwnedJob;
 use crate::owner::publishing::Ending;
-use crate::owner::result::Closing;
 use crate::state::{Entry, Job};
 use crate::{Gate, JobChange, ProposalSubject};
 
@@ -37,12 +38,15 @@ impl Gate {
         let interval = self.config.evaluation_interval * self.evaluation_slowdown();
         let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
         owned.next_evaluation = now + interval;
-        let clock = owned.live_timeline(state, elapsed).clock().clone();
-        owned.keep_periods(&clock);
-        // `None` means that this is not the final evaluation.
-        let aborting = owned.evaluate_thresholds(state, elapsed, None);
+        owned.keep_periods(state, elapsed);
+        let round = watch_thresholds(&owned.record(state, elapsed));
+        owned.thresholds = round.views;
+        owned.threshold_history = round.history;
+        for text in round.events {
+            owned.add_job_event(elapsed, "threshold", text);
+        }
 
-        if let Some(expression) = aborting
+        if let Some(expression) = round.aborting
             && !state.is_stopping()
         {
             let fence = owned.fence;
@@ -107,17 +111,15 @@ impl Gate {
             return;
         }
 
-        // The end of a part lists the last batches of metrics that the gate must have received.
-        let is_incomplete =
-            state.part_ends().any(|end| !owned.statistics.is_complete(&end.attempts));
         let status = final_status(&owned.plan, state);
         let elapsed = self.elapsed(now, job);
-        let warnings = self.cleanup_warnings(now, job);
+        let cleanup_warnings = self.cleanup_warnings(now, job);
 
         let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
         owned.drop_wait_for_cleanup(state);
         owned.add_job_event(elapsed, "ended", format!("the job ended: {}", status.as_str()));
-        self.begin_ending(now, job, Closing { status, elapsed, is_incomplete }, warnings);
+        let is_over_deadline = state.is_over_limit;
+        self.begin_ending(now, job, RunEnd { status, is_over_deadline, cleanup_warnings });
     }
 
     /// Whether some ended part lacks metrics that are still worth waiting for.

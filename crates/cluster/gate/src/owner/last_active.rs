@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use hyperscale_analysis::{GapStart, Timeline};
 use hyperscale_metrics::Batch;
 use hyperscale_model::{AttemptId, Time};
 use hyperscale_plan::Load;
-use hyperscale_results::timeline::GapStart;
 
 use crate::Gate;
 use crate::owner::report_events::worker_name;
@@ -51,8 +51,8 @@ impl Gate {
         let job = attempt.shard.job;
         let (owned, state) = self.owned_jobs.get(&job).zip(self.state.jobs.get(&job))?;
 
-        let starts =
-            owned.live_timeline(state, self.elapsed(now, job)).gap_starts(attempt.shard.part);
+        let record = owned.record(state, self.elapsed(now, job));
+        let starts = Timeline::live(&record).gap_starts(attempt.shard.part);
         starts.into_iter().find(|gap| gap.attempt == attempt)
     }
 

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyperscale_analysis::{RateTracker, RecentSummaries};
 use hyperscale_model::{Fence, JobId, PartIndex, Time};
 use hyperscale_plan::{DecodePlanError, Plan, Secrets};
 use hyperscale_wire::PartReport;
@@ -16,7 +17,6 @@ use crate::io::{Event, Output};
 use crate::owner::attachments::MissingAttachments;
 use crate::owner::{OwnedJob, PartProgress};
 use crate::plan_error::PlanUnavailable;
-use crate::rates::RateTracker;
 use crate::replicas::{Checkpoint, EVENTS_MAX, Replication};
 use crate::seal::open;
 use crate::state::{Job, LeftOut};
@@ -79,12 +79,13 @@ impl Gate {
             fence,
             statistics,
             rates: RateTracker::default(),
+            recent: RecentSummaries::default(),
             changes: Vec::new(),
             replication: Replication::new(is_new),
             parts: restore_parts(state, reports, needs_offer),
             secrets,
-            failing_since: vec![None; plan.thresholds.len()],
             thresholds: Vec::new(),
+            threshold_history: Vec::new(),
             events: events.into_owned(),
             last_event,
             steers,
@@ -99,7 +100,6 @@ impl Gate {
             director_silent_since: now,
             exporting,
             missing_attachments: MissingAttachments::default(),
-            cut_short: None,
             ending: None,
             plan,
             plan_error,

@@ -1,13 +1,13 @@
 //! Tells users what a job is waiting for, and that it has fewer workers than its test asks for.
 
-use hyperscale_model::{EndStatus, JobId, PartIndex, Time, WorkflowIndex};
+use hyperscale_analysis::describe_shortfall;
+use hyperscale_model::{JobId, PartIndex, Time, WorkflowIndex};
 use hyperscale_plan::Plan;
-use hyperscale_results::{job_time, pluralize};
 use hyperscale_wire::{
     Lack, PartReport, PartScheduling, WaitDetails, WorkerRefusal, WorkerShortfall, WorkflowState,
 };
 
-use super::{OwnedJob, PartProgress, millis};
+use super::PartProgress;
 use crate::Gate;
 use crate::state::Job;
 
@@ -48,38 +48,6 @@ impl Gate {
             Some(owned) => owned.report(index),
             None => self.replicas.get(job)?.reports.get(index)?.as_ref(),
         }
-    }
-}
-
-impl OwnedJob {
-    /// A sentence for each workflow that timed out in the queue, or ran on fewer workers than the
-    /// test asks for.
-    pub(super) fn placement_warnings(&self, state: &Job) -> Vec<String> {
-        let mut warnings = Vec::new();
-        for part in state.current_parts() {
-            let Some(progress) = self.parts.get(usize::from(part.0)) else { continue };
-            let Some(report) = &progress.report else { continue };
-
-            for (index, (workflow, planned)) in
-                report.workflows.iter().zip(&self.plan.workflows).enumerate()
-            {
-                if workflow.state == WorkflowState::Ended(EndStatus::TimedOut)
-                    && workflow.started.is_none()
-                    && let Some(reason) = progress.wait_reasons.get(&index)
-                {
-                    let text =
-                        format!("{} never started: it was waiting for {reason}", planned.name);
-                    warnings.push(with_datacenter(text, state, part));
-                }
-            }
-
-            for shortfall in &report.scheduling.worker_shortfalls {
-                let text = describe_shortfall(&self.plan, shortfall, "ran");
-                let since = job_time(millis(shortfall.since));
-                warnings.push(with_datacenter(format!("{text}, from {since}"), state, part));
-            }
-        }
-        warnings
     }
 }
 
@@ -188,13 +156,6 @@ fn describe_cores(details: &WaitDetails) -> String {
     } else {
         "cores: no worker is available".to_owned()
     }
-}
-
-fn describe_shortfall(plan: &Plan, shortfall: &WorkerShortfall, verb: &str) -> String {
-    let name = workflow_name(plan, shortfall.workflow);
-    let workers = pluralize(u64::from(shortfall.workers), "worker");
-    let requested = plan.run.workers.unwrap_or(0);
-    format!("{name} {verb} on {workers} instead of the requested {requested}")
 }
 
 fn interrupted(scheduling: &PartScheduling) -> &[WorkflowIndex] {

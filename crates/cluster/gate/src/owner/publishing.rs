@@ -13,16 +13,22 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use hyperscale_model::{BlobHash, EndStatus, Fence, JobId, NodeId, Time};
+use hyperscale_record::{RunEnd, RunRecord};
 use hyperscale_results::JobResult;
 use hyperscale_wire::EncodeError;
 
 use crate::blob_replication::BlobReplication;
 use crate::io::{Event, Output};
-use crate::owner::result::Closing;
+use crate::owner::result::judge_privately;
 use crate::state::Entry;
 use crate::task::Blob;
 use crate::{Gate, JobChange, ProposalSubject};
+
+/// A result keeps a record of up to this size. Each gate stores it, and each client downloads it.
+const RECORD_BYTES_MAX: usize = 16 << 20;
 
 /// The state of a job whose load has ended.
 #[derive(Debug)]
@@ -51,7 +57,6 @@ struct Publication {
 #[derive(Debug, Clone)]
 struct FinalResult {
     content: Arc<JobResult>,
-    is_partial: bool,
     /// Set if it has only the totals.
     is_reduced: bool,
 }
@@ -61,13 +66,6 @@ struct ComputedResult {
     fence: Fence,
     result: FinalResult,
     blob: Result<Blob, EncodeError>,
-}
-
-impl FinalResult {
-    fn encoded(self, fence: Fence) -> ComputedResult {
-        let blob = Blob::of(&*self.content);
-        ComputedResult { fence, result: self, blob }
-    }
 }
 
 impl Ending {
@@ -85,28 +83,38 @@ impl Ending {
 
 impl Gate {
     /// Starts to compute the result of a job whose parts have all ended.
-    pub(super) fn begin_ending(
-        &mut self,
-        now: Time,
-        job: JobId,
-        closing: Closing,
-        warnings: Vec<String>,
-    ) {
-        let Some(state) = self.state.jobs.get(&job).cloned() else { return };
+    pub(super) fn begin_ending(&mut self, now: Time, job: JobId, end: RunEnd) {
+        let elapsed = self.elapsed(now, job);
+        let Some(state) = self.state.jobs.get(&job) else { return };
         let Some(owned) = self.owned_jobs.get_mut(&job) else { return };
-        let status = closing.status.clone();
+        let status = end.status.clone();
         owned.ending = Some(Ending { status, last_event: owned.last_event, publication: None });
 
         let bytes = owned.statistics.estimated_bytes();
-        let mut copy = owned.copy_for_result();
-        let names = self.datacenters.names().clone();
+        let record = owned.record_with_names(state, elapsed, self.datacenters.names());
+        let mut record = RunRecord { end: Some(end), ..record.into_owned() };
+        let (fence, secrets) = (owned.fence, owned.secrets.clone());
+        let bytes_max = self.config.result_bytes_max;
         let build = move || {
-            let (mut result, is_partial) = copy.result(&state, &closing, &names);
-            result.summary.script_warnings.extend(warnings);
+            let mut result = judge_privately(&mut record, &secrets);
+            match record.to_file() {
+                Ok(file) if file.len() <= RECORD_BYTES_MAX => {
+                    result.record = Some(STANDARD.encode(file))
+                }
+                Ok(_) => {}
+                Err(error) => result.summary.script_warnings.push(error.to_string()),
+            }
+            drop(record);
 
-            let fence = copy.fence;
-            drop(copy);
-            FinalResult { content: Arc::new(result), is_partial, is_reduced: false }.encoded(fence)
+            // The record is the first thing to give way in a result that is too large.
+            let mut blob = Blob::of(&result);
+            if blob.as_ref().is_ok_and(|blob| blob.bytes.len() > bytes_max)
+                && result.record.take().is_some()
+            {
+                blob = Blob::of(&result);
+            }
+            let result = FinalResult { content: Arc::new(result), is_reduced: false };
+            ComputedResult { fence, result, blob }
         };
         self.compute(now, bytes, build, Self::on_result_computed);
     }
@@ -150,7 +158,7 @@ impl Gate {
             result: hash,
             status,
             verdict: result.content.summary.verdict,
-            partial: result.is_partial,
+            partial: result.content.summary.partial,
             at,
         };
         // Without a smaller result to fall back on, a failed write stops the gate, and another one
@@ -208,7 +216,8 @@ impl Gate {
 
         let build = move || {
             let content = Arc::new(whole.content.without_details(&cause));
-            FinalResult { content, is_reduced: true, ..whole }.encoded(fence)
+            let blob = Blob::of(&*content);
+            ComputedResult { fence, result: FinalResult { content, is_reduced: true }, blob }
         };
         self.compute(now, bytes, build, Self::on_result_computed);
     }

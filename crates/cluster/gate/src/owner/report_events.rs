@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use hyperscale_model::AttemptId;
-use hyperscale_model::{EndStatus, NodeId, SlowWork};
+use hyperscale_analysis::GapStart;
+use hyperscale_model::{AttemptId, EndStatus, NodeId, SlowWork};
 use hyperscale_plan::units::show_duration;
 use hyperscale_plan::{Load, Plan, Slice, Workflow};
-use hyperscale_results::timeline::GapStart;
 use hyperscale_wire::{
     Extension, LoadCause, PartReport, PartScheduling, StopReason, WorkflowHistory, WorkflowState,
 };

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use hyperscale_analysis::Timeline;
 use hyperscale_model::{
     AttemptId, BlobHash, DeltaSeq, EndStatus, FailureCause, Fence, JobClock, JobId, NodeId, PartId,
     Pressure, Time,
@@ -202,7 +203,7 @@ impl Gate {
         // The next checkpoint copies the report to the other gates, for a later owner.
         owned.queue_report(&report);
 
-        let gaps = owned.live_timeline(state, elapsed).gap_starts(part);
+        let gaps = Timeline::live(&owned.record(state, elapsed)).gap_starts(part);
         let Some(target) = state.target(part) else { return };
         let name_of = |node| self.datacenters.name_of(node);
         let events =

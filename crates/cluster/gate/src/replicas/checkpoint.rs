@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use hyperscale_metrics::{Batch, Period};
 use hyperscale_model::AttemptId;
+use hyperscale_record::Statistics;
 use hyperscale_results::EventRecord;
 use hyperscale_wire::{EncodeError, PartReport, ReplicaPosition, encode_value, join_encoded};
 use serde::{Deserialize, Serialize};
 
 use crate::export_progress::Exported;
-use crate::statistics::Statistics;
 
 /// Maximum bytes of changes in one message, unless it has only one.
 const CHANGES_BYTES: usize = 512 << 10;

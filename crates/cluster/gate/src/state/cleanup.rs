@@ -85,17 +85,6 @@ impl Job {
             && self.cleanup_after(part).is_none_or(|cleanup| !cleanup.includes(workflow))
     }
 
-    /// The part under which reports list a part's metrics. A cleanup part joins the first part of
-    /// its datacenter, so that each datacenter appears once.
-    pub(crate) fn listed_under(&self, part: PartIndex) -> PartIndex {
-        if self.cleanup(part).is_none() {
-            return part;
-        }
-        let datacenter = |part| self.target(part).map(|target| &target.datacenter);
-        let mut parts = self.current_parts().chain(self.cleanup_parts());
-        parts.find(|other| datacenter(*other) == datacenter(part)).unwrap_or(part)
-    }
-
     /// Adds a cleanup part; `None` if other parts are open, or if the work already has such a part.
     pub(super) fn add_cleanup_part(
         &mut self,

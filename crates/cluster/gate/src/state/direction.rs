@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use hyperscale_model::WallTime;
-use hyperscale_plan::{DIRECTOR_SILENCE_MAX, VuRecord};
-use hyperscale_wire::StopReason;
+use hyperscale_plan::VuRecord;
+use hyperscale_record::DirectionEnd;
 use serde::{Deserialize, Serialize};
 
 /// The number of versions whose times are kept.
@@ -54,15 +54,6 @@ struct VersionTime {
     at: Duration,
 }
 
-/// How a director has stopped its job.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum DirectionEnd {
-    /// It has ended the job normally.
-    Finished,
-    /// It has fallen silent.
-    Lost,
-}
-
 impl Direction {
     pub(crate) const fn is_unused(&self) -> bool {
         self.sequence == 0 && self.end.is_none()
@@ -71,10 +62,6 @@ impl Direction {
     /// Whether commands have replaced the planned VUs.
     pub(crate) const fn has_taken_over(&self) -> bool {
         !self.records.is_empty()
-    }
-
-    pub(crate) fn is_finished(&self) -> bool {
-        self.end == Some(DirectionEnd::Finished)
     }
 
     /// The job time up to which a steering version includes the commands; `None` if it includes
@@ -117,26 +104,6 @@ impl Direction {
         let distance = |&index: &usize| times[index + 1].at.saturating_sub(times[index - 1].at);
         if let Some(index) = (1..VERSIONS_MAX - RECENT_VERSIONS).min_by_key(distance) {
             times.remove(index);
-        }
-    }
-}
-
-impl DirectionEnd {
-    pub(crate) fn in_words(self) -> String {
-        match self {
-            Self::Finished => "the test has ended its load".to_owned(),
-            Self::Lost => format!(
-                "the client that directs the load was silent for {} s; keep it connected until \
-                 the test ends",
-                DIRECTOR_SILENCE_MAX.as_secs()
-            ),
-        }
-    }
-
-    pub(super) fn stop_reason(self) -> StopReason {
-        match self {
-            Self::Finished => StopReason::Finished,
-            Self::Lost => StopReason::Test { message: self.in_words(), abort: None },
         }
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use crate::error::{NodeError, chain, disk};
+use crate::error::{NodeError, chain};
 use crate::telemetry::observe::{Component, Observer};
 
 const READ_EVERY: Duration = Duration::from_secs(1);

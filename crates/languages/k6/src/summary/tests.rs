@@ -3,9 +3,7 @@ use std::time::Duration;
 
 use hyperscale_metrics::{MetricKind, Recorder, SeriesKey, Stats, Tags, Unit};
 use hyperscale_model::{EndStatus, JobId, Verdict};
-use hyperscale_results::{
-    Charts, GeneratorSaturation, SeriesPoint, Summary, SummaryInput, ThresholdView,
-};
+use hyperscale_results::{Charts, MeasuredJob, SeriesPoint, Summary, ThresholdView};
 
 use super::*;
 use crate::compile::compile;
@@ -47,25 +45,18 @@ fn ended(code: &str) -> (JobResult, Script) {
         broken_since_ms: None,
     };
     let thresholds: Vec<ThresholdView> = plan.thresholds.iter().map(passed).collect();
-    let summary = Summary::build(SummaryInput {
-        job: JobId::from_parts(0, 0),
-        plan: &plan,
-        status: &EndStatus::Completed,
+    let summary = Summary {
         verdict: Verdict::Passed,
-        thresholds: &thresholds,
-        gaps: &[],
-        rows: &[],
-        late_requests: 0,
-        inconclusive: None,
-        account: &[],
-        is_incomplete: false,
-        duration: Duration::from_secs(5),
-        running: &[],
-        stats: &Stats::default(),
-        datacenters: &[],
-        busiest_core: 0,
-        limited: GeneratorSaturation::default(),
-    });
+        thresholds,
+        ..Summary::of_metrics(MeasuredJob {
+            job: JobId::from_parts(0, 0),
+            plan: &plan,
+            status: &EndStatus::Completed,
+            stats: &Stats::default(),
+            duration: Duration::from_secs(5),
+            running: &[],
+        })
+    };
     let figures = recorder.take();
     let point = SeriesPoint {
         at_ms: 0,
@@ -91,6 +82,7 @@ fn ended(code: &str) -> (JobResult, Script) {
         screenshots: Vec::new(),
         saved_rows: Vec::new(),
         script_totals: Vec::new(),
+        record: None,
         failing_trial: None,
         idle: Vec::new(),
     };

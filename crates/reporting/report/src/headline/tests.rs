@@ -1,7 +1,8 @@
+use hyperscale_analysis::verdict;
 use hyperscale_metrics::{Account, LoadCause, MetricKind, Unit};
 use hyperscale_plan::{Plan, Policies};
 use hyperscale_results::{
-    ClientVerdict, JobResult, MetricSummary, ToolExit, is_implicit_threshold, verdict,
+    ClientVerdict, JobResult, MetricSummary, ToolExit, is_implicit_threshold,
 };
 
 use super::*;
@@ -183,7 +184,11 @@ fn only_load_that_the_target_has_cost_is_left_to_the_original_tool() {
     ] {
         let summary = with_missing(Policies::default(), missing).summary;
 
-        assert_eq!(summary.is_inconclusive_only_by_target(MAX_MISSING), expected, "{missing:?}");
+        assert_eq!(
+            hyperscale_analysis::is_inconclusive_only_by_target(&summary, MAX_MISSING),
+            expected,
+            "{missing:?}"
+        );
     }
 }
 

@@ -159,7 +159,7 @@ fn missing_load_is_shown_with_its_reason() {
     }];
     summary.account[0].causes[0].amount = 120.0;
     (summary.verdict, summary.inconclusive) =
-        hyperscale_results::verdict(&[], &summary.account, None, 0.1);
+        hyperscale_analysis::verdict(&[], &summary.account, None, 0.1);
 
     let (text, junit) = (summary_text(&result), crate::junit(&result));
 
@@ -220,7 +220,7 @@ fn the_warning_about_a_lost_worker_has_advice_that_needs_no_gate() {
     summary.account =
         vec![hyperscale_results::AccountView::new(plan, &plan.workflows[0], &account)];
     (summary.verdict, summary.inconclusive) =
-        hyperscale_results::verdict(&[], &summary.account, None, 0.1);
+        hyperscale_analysis::verdict(&[], &summary.account, None, 0.1);
 
     let text = summary_text(&result);
 

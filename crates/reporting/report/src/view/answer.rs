@@ -83,7 +83,7 @@ pub(super) fn findings(
     if let Some(capacity) = &summary.capacity {
         all.extend(Some(&capacity.text).filter(|text| !headline.contains(*text)));
         all.extend(&capacity.broke);
-        of_users = capacity.users_text();
+        of_users = hyperscale_wording::users_text(capacity);
     }
     all.extend(&summary.findings);
 

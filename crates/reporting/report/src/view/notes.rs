@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use hyperscale_plan::Plan;
 use hyperscale_results::{
-    Capacity, IDLE_SHOWN_MS, JobResult, RowsView, StepSummary, Summary, Totals, count, exact_rate,
-    length, millis, plain, pluralize,
+    Capacity, IDLE_SHOWN_MS, JobResult, RowsView, StepSummary, Summary, Totals, count, length,
+    millis, plain, pluralize,
 };
+use hyperscale_wording::exact_rate;
 
 use crate::view::measured::peak_vus;
 use crate::view::warnings::limited;

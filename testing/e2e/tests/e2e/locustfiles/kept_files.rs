@@ -57,7 +57,8 @@ fn an_output_that_is_an_input_is_refused_and_an_earlier_report_is_not() {
     }
 
     let mut flags = "--csv new --html new.html --json-file new --out failures=f.jsonl".to_owned();
-    for kind in "json csv steps stages errors html junit markdown requests k6-csv".split(' ') {
+    for kind in "json csv steps stages errors html junit markdown requests record k6-csv".split(' ')
+    {
         flags += &format!(" --out {kind}={kind}.out");
     }
     flags += " --out k6-json=samples.json.gz";

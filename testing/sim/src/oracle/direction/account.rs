@@ -4,11 +4,12 @@
 
 use std::time::Duration;
 
+use hyperscale_analysis::max_missing;
 use hyperscale_gate::state::{DirectionEnd, Job};
 use hyperscale_manager::state::State;
 use hyperscale_model::{JobId, PartIndex, Time, Verdict, WorkflowIndex};
 use hyperscale_plan::{Load, Pauses, Slice};
-use hyperscale_results::{JobResult, max_missing};
+use hyperscale_results::JobResult;
 
 use super::{DELIVERY_TIME, Level, NEVER};
 use crate::host::Host;

@@ -179,6 +179,7 @@ fn kind_named(name: &str) -> Option<Kind> {
         "html" => Kind::Html,
         "junit" => Kind::Junit,
         "markdown" => Kind::Markdown,
+        "record" => Kind::Record,
         "failures" => Kind::Rows(RowOutput::Failures),
         "saved" => Kind::Rows(RowOutput::Folder),
         _ => return None,
@@ -192,6 +193,7 @@ fn unknown_kind(subject: &str) -> Failure {
         "{subject}: expected json=PATH, csv=PATH, html=PATH, junit=PATH or markdown=PATH, or one of these:\n  \
          tables as CSV: steps, stages, errors\n  \
          failed requests, and the folder for `save` steps: failures, saved\n  \
+         all facts of the run, for a bug report: record\n  \
          live metrics: {streams}\n  \
          k6's formats: {samples}, {}, {}",
         statsd::KIND,

@@ -321,5 +321,8 @@ impl Client {
 
 const fn is_node_down(failure: &Failure) -> bool {
     matches!(failure.outcome, Outcome::Connect | Outcome::Dns | Outcome::Reset)
-        && matches!(failure.kind, FailureKind::Refused | FailureKind::Other)
+        && matches!(
+            failure.kind,
+            FailureKind::Refused | FailureKind::ConnectTimeout | FailureKind::Other
+        )
 }

@@ -1,0 +1,66 @@
+//! Judges the record of a run, and compares results.
+//!
+//! - [`judge()`] turns a [`RunRecord`](hyperscale_record::RunRecord) into its result.
+//! - [`live_view`] and [`watch_thresholds`] do the same for a running job, with less work.
+//! - [`compare`] says whether a run is worse than its baseline.
+//! - [`conclude_trial`] and [`OverloadMonitor`] guide a search for capacity.
+//!
+//! # From a record to a result
+//!
+//! 1. The [`Timeline`] sets the facts that nodes have reported against the planned load. It gives
+//!    the account of each workflow, the gaps, and the time that rates cover.
+//! 2. `thresholds` evaluates each threshold. One is inconclusive if too much of its load is missing,
+//!    or if requests of unknown outcome could make it fail.
+//! 3. `rules` adds what fails a job without any threshold, and [`verdict()`] combines all of that
+//!    with the load.
+//! 4. `conclude` examines the metrics over time: when latency rose (`findings`) and why (`causes`),
+//!    up to which load a ramp passed (`ramp`), and how a trial of a search went (`capacity`).
+//!
+//! # What this crate does not know
+//!
+//! It does no I/O and reads no clock, so the same record always gets the same result. The verdict
+//! does not ask for the language of a test, but reads the policies in its plan.
+
+mod capacity;
+mod causes;
+pub mod compare;
+mod conclude;
+mod datacenters;
+mod final_metrics;
+mod findings;
+mod generator;
+mod judge;
+mod live;
+mod period;
+mod python;
+mod ramp;
+mod rows;
+mod rules;
+#[cfg(test)]
+#[path = "../../core/results/src/sample.rs"]
+mod sample;
+mod saturation;
+mod server_statistics;
+mod statistics;
+mod thresholds;
+mod timeline;
+mod timings;
+mod verdict;
+mod waits;
+mod warmup;
+mod workers;
+
+pub use crate::capacity::overload::{OverloadMonitor, TrialProgress};
+pub use crate::capacity::{abandon_search, conclude_trial, end_search};
+pub use crate::conclude::add_analysis;
+pub use crate::datacenters::describe_shortfall;
+pub use crate::judge::judge;
+pub use crate::live::rates::RateTracker;
+pub use crate::live::recent::{RecentSummaries, WindowSummary};
+pub use crate::live::{Present, live_view};
+pub use crate::saturation::GeneratorSaturation;
+pub use crate::thresholds::periods::{KeptPeriods, warmup_windows};
+pub use crate::thresholds::{ThresholdRound, watch_thresholds};
+pub use crate::timeline::{GapStart, Timeline};
+pub use crate::verdict::tool_rules::{has_lost_own_load, is_inconclusive_only_by_target};
+pub use crate::verdict::{max_missing, verdict};

@@ -1,0 +1,24 @@
+//! Puts typed conclusions into English.
+//!
+//! - [`finding`] words a [`Claim`](hyperscale_results::Claim).
+//! - [`comparison_reason`] and [`comparison_text`] word a comparison of two runs.
+//! - [`search_text`] and [`trial_text`] word a capacity search.
+//!
+//! The analysis calls these functions to fill the text fields of a result, which scripts read and
+//! which stay as they were stored. Reports call them for all other text.
+//!
+//! # What this crate does not know
+//!
+//! It decides nothing, and reads no metrics. No code reads its sentences back, so they can change
+//! freely.
+
+mod capacity;
+mod claims;
+mod comparison;
+
+pub use crate::capacity::{bottleneck_text, exact_rate, search_text, trial_text, users_text};
+pub use crate::claims::{finding, load_text};
+pub use crate::comparison::{
+    ComparisonReason, change_text, comparison_reason, comparison_text, mismatch_reason,
+    outcome_word, tolerance_text,
+};
