@@ -8,7 +8,8 @@ import { amount, clock, count, day, duration, moment, rate, share } from "./form
 import { copy, failed, query } from "./frame.js";
 import { chapters } from "./idle.js";
 import { drawLanes } from "./lanes.js";
-import { changeOf, comparison, isSteady, knee, peakRate, saidLoad, shownLoad } from "./model.js";
+import { limitMark } from "./limit.js";
+import { changeOf, comparison, isSteady, peakRate, saidLoad, shownLoad } from "./model.js";
 import { coded, keys, latency, line, rowHead, rules, table, unseen } from "./parts.js";
 import { clamp, logRange, logTicks, roundTime, roundUp } from "./scale.js";
 import { ALL, Windows, byLoad } from "./windows.js";
@@ -52,13 +53,14 @@ const VERDICT_SIGNS = { passed: "✓", failed: "✗", finished: "–", stopped: 
 /** A whole run: its `view` comes behind all that happened. Its times count from `start`, where its load began. */
 async function load(source, id) {
   const events = new Map();
-  let plan, windows, start, stages = [];
+  let plan, windows, start, ramp, stages = [];
   for await (const [kind, data] of source.run(id)) {
     if (kind === "plan") [plan, windows] = [data, new Windows(data)];
     if (kind === "window") windows.add({ ...data, at: data.at - (start ??= data.at) });
     if (kind === "event") events.set(data.id, data);
     if (kind !== "view" || data.hasEnded) continue;
     windows.whole = data.whole;
+    ramp = data.ramp;
     stages = chapters(data.idle, plan.stages);
     break;
   }
@@ -70,16 +72,16 @@ async function load(source, id) {
     turns: stages.map(([at]) => Math.round(at - start)).filter(at => at > 0),
     events: [...events.values()].map(event => ({ ...event, at: event.at - start })),
     bySteps: plan.steps.map((_, step) => windows.merge(0, end, step)),
-    climbsAt: knee(byLoad(parts(roundTime([0, end], 600)), peakRate(plan) / 30)),
+    limit: limitMark(ramp)?.at,
     over: step => parts(roundTime([0, end], 300), step),
   };
 }
 
-function draw({ headline, conditions: known, mismatches = [], changes, tolerance }, runs, others) {
+function draw({ outcome, reason, main_change: mainChange, conditions: known, mismatches = [], changes, tolerance }, runs, others) {
   const [first, second] = runs,
     conditions = [...mismatches.map(({ text }) => text), ...known],
-    { tone, word, text } = comparison({ headline }),
-    worst = changes.find(({ isReal, isWorse }) => isReal && isWorse),
+    { tone, word, text } = comparison({ outcome, reason }),
+    worst = changes[mainChange],
     named = name => second.plan.steps.findIndex(step => name.endsWith(" of " + step.name)),
     busiest = second.bySteps.reduce((most, m, i) => (m.requests > second.bySteps[most].requests ? i : most), 0),
     step = worst && named(worst.name) >= 0 ? named(worst.name) : busiest,
@@ -89,9 +91,9 @@ function draw({ headline, conditions: known, mismatches = [], changes, tolerance
   $("changes").closest(".part").hidden = !changes.length;
   drawPair(first.plan, second.plan, others);
   show("verdict", h("span", { class: tone }, word), coded(": " + text));
-  const said = run => (run.climbsAt ? `at ${saidLoad(run.plan, run.climbsAt)}` : "nowhere"),
+  const said = run => (run.limit ? saidLoad(run.plan, run.limit) : "unknown"),
     [before, now] = runs.map(said);
-  show("because", before !== now && !runs.some(({ plan }) => plan.isPartial) && `Latency climbs ${now} in the second run, ${before} in the first.`);
+  show("because", before !== now && `The limit is ${now} in the second run, and ${before} in the first.`);
   show("conditions-say", conditions.length ? "These differences may explain the changes." : "No known differences.");
   show("conditions", conditions.map(text => h("li", coded(text))));
   drawChanges(changes, !changes.some(({ isReal }) => isReal), tolerance);

@@ -45,14 +45,6 @@ export const isSteady = plan => new Set(corners(plan).filter(Boolean).map(load =
 /** Whether metrics can be plotted by planned load: it must vary, and must cover all workflows that the metrics cover. */
 export const hasLoadAxis = plan => !plan.isPartial && !isSteady(plan);
 
-/** Where latency climbs: the first load whose p95 is above 1.5 × the median p95 of lower loads. */
-export function knee(byLoad) {
-  const loads = byLoad.filter(load => load.requests),
-    p95 = loads.map(load => load.percentile(0.95)),
-    median = list => list.sort((a, b) => a - b)[list.length >> 1];
-  return loads.find((_, i) => i > 9 && p95[i] > 1.5 * median(p95.slice(0, i)))?.from ?? null;
-}
-
 // ---- Thresholds and the verdict ----
 
 export const isOver = view => ["finished", "failed", "stopped"].includes(view.state),
@@ -108,17 +100,16 @@ const VERDICT_STYLES = {
   DONE: { sign: "" },
 };
 
-/** Splits a report's headline into its verdict word and the rest. That of a capacity search has no such word. */
-function styledHeadline(headline) {
-  const [, word, text] = /^([A-Z][A-Z ]+)(?:: (.*))?$/s.exec(headline) ?? [];
-  if (!word) return { word: headline };
+/** Styles the verdict of a report. That of a capacity search has no word. */
+function styledHeadline({ word, reason: text }) {
+  if (!word) return { word: text };
   const { sign, tone } = VERDICT_STYLES[word] ?? { sign: "■ ", tone: "ours" };
   return { word: sign + capital(word.toLowerCase()), tone, text };
 }
 
 /** The sentence at the top: { tone, word, text }. */
 export function verdict(view) {
-  if (view.report) return styledHeadline(view.report.headline);
+  if (view.report) return styledHeadline(view.report.verdict);
   const [word, tone, text] =
     view.state === "waiting" ? [view.starts]
     : view.late ? ["! Not reliable", "ours", "the load generator is the bottleneck"]
@@ -151,18 +142,17 @@ export function baselineOf({ baseline, comparison: ownComparison }) {
 // ---- Two runs ----
 
 const RESULTS = {
-  WORSE: ["✗ Worse", "bad"],
-  BETTER: ["✓ Better", ""],
-  "NO CHANGE": ["✓ No change", ""],
-  "NO CLEAR CHANGE": ["✓ No clear change", ""],
-  INCONCLUSIVE: ["! Inconclusive", "ours"],
-  "NOT COMPARABLE": ["! Not comparable", "ours"],
+  worse: ["✗ Worse", "bad"],
+  better: ["✓ Better", ""],
+  no_change: ["✓ No change", ""],
+  no_clear_change: ["✓ No clear change", ""],
+  inconclusive: ["! Inconclusive", "ours"],
+  not_comparable: ["! Not comparable", "ours"],
 };
 
 /** The sentence over two runs: { tone, word, text }. */
-export function comparison({ headline }) {
-  const [, result, text] = headline.match(/^(.*?): (.*)$/s),
-    [word, tone] = RESULTS[result] ?? [result, ""];
+export function comparison({ outcome, reason: text }) {
+  const [word, tone] = RESULTS[outcome];
   return { word, tone, text };
 }
 

@@ -10,7 +10,7 @@ import { coded, rowHead, table, unseen } from "./parts.js";
  *   is_uncertain?: boolean, is_suspect?: boolean, interval?: { low: number, high: number } }} Change
  */
 /**
- * @typedef {{ headline: string, conditions: string[], changes: Change[], is_paired?: boolean,
+ * @typedef {{ outcome: string, reason: string, conditions: string[], changes: Change[], is_paired?: boolean,
  *   mismatches?: { text: string, is_accepted: boolean }[] }} Comparison
  */
 

@@ -5,7 +5,7 @@ import { $, h, show } from "./dom.js";
 import { digits, duration, moment, share, timeOrigin } from "./format.js";
 import { latency, rowHead, svg, table } from "./parts.js";
 import { roundUp, momentTicks } from "./scale.js";
-import { chartRows } from "./target-rank.js";
+import { chartRows } from "./target-charts.js";
 import { shadeWarmup } from "./warmup.js";
 
 /** @typedef {Record<string, number>} Phases In microseconds. */
@@ -15,10 +15,10 @@ import { shadeWarmup } from "./warmup.js";
  */
 /** @typedef {{ name: string, mean_us: number, max_us: number }} ServerPart */
 /** @typedef {{ name: string, phases_us?: Phases, server_timing?: ServerPart[], slowest?: Slow[] }} StepTimes */
-/** @typedef {import("./target-rank.js").TargetMetrics} TargetMetrics */
-/** @typedef {import("./target-rank.js").ChartRow} ChartRow */
+/** @typedef {import("./target-charts.js").TargetMetrics} TargetMetrics */
+/** @typedef {import("./target-charts.js").ChartRow} ChartRow */
 /**
- * @typedef {{ view: { findings?: string[], times?: StepTimes[], target?: TargetMetrics | null, own?: TargetMetrics | null,
+ * @typedef {{ view: { times?: StepTimes[], target?: TargetMetrics | null, own?: TargetMetrics | null,
  *   warmup?: [number, number] | null }, step: number,
  *   plan: { steps: { name: string }[] }, span: number[], around: (at: number) => void, changed: () => void }} Explained
  */
@@ -146,10 +146,10 @@ export class TargetCharts {
   }
 
   update() {
-    const { [this.part]: target, findings = [] } = this.run.view;
+    const { [this.part]: target } = this.run.view;
     $(this.part + "-part")?.toggleAttribute("hidden", !target);
     if (!target) return;
-    const all = chartRows(target, findings),
+    const all = chartRows(target),
       wanted = this.#isAll ? all : all.filter(row => row.isMain),
       more = all.length - wanted.length;
     // The ranking changes when a series starts to vary, and when the findings arrive.

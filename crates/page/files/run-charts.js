@@ -5,7 +5,7 @@ import { $, h, show } from "./dom.js";
 import { clock, moment } from "./format.js";
 import { limitMark } from "./limit.js";
 import { drawMarks, measuresOf } from "./measures.js";
-import { isOver, knee, shownLoad } from "./model.js";
+import { isOver, shownLoad } from "./model.js";
 import { keys } from "./parts.js";
 import { logRange, logTicks, roundTime, roundUp, timeTicks } from "./scale.js";
 import { shadeWarmup } from "./warmup.js";
@@ -49,7 +49,7 @@ export class RunCharts {
     this.points = windows.parts(span[0] - size, span[1] + size, size, step, datacenter);
     this.oldPoints = oldBuild?.parts(span[0] - size, span[1] + size, size, step, datacenter) ?? [];
     this.byLoad = this.run.byLoad(step, datacenter);
-    this.limit = limitMark(this.run.plan, this.run.view, knee(this.byLoad));
+    this.limit = limitMark(this.run.view.ramp);
     this.measures = measuresOf(this.run);
     this.ranges = this.measures.map(({ isLog, top }) => {
       if (isLog) return latencyRange([total, oldBuild?.merge(0, oldBuild.end)].filter(build => build?.longest));

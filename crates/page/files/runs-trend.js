@@ -29,18 +29,6 @@ export function trendOf(runs) {
   return ended.toReversed().map((run, i) => ({ ...run, x: i + 0.5 }));
 }
 
-/**
- * How the latest runs differ from the earliest: the medians of up to five at each end.
- * @param {{ p95: number }[]} trend
- */
-export function driftOf(trend) {
-  const size = Math.min(5, Math.floor(trend.length / 2)),
-    middle = (/** @type {{ p95: number }[]} */ runs) => runs.map(({ p95 }) => p95).sort((a, b) => a - b)[size >> 1],
-    [from, to] = [middle(trend.slice(0, size)), middle(trend.slice(-size))],
-    percent = Math.round(100 * (to / from - 1));
-  return `p95 went from ${duration(from)} to ${duration(to)} (${percent < 0 ? "−" : "+"}${Math.abs(percent)} %)`;
-}
-
 const trendTop = () => roundUp(Math.max(...points.map(run => run.p95)));
 
 /** @param {Chart} c */
@@ -68,7 +56,7 @@ export function drawTrend(runs) {
   points = trendOf(runs);
   $("trend-part")?.toggleAttribute("hidden", !points.length);
   if (!points.length || !host) return;
-  show("trend-say", h("b", driftOf(points)), ` in ${points.length} runs of ${points[0].name}. Select a run to open it.`);
+  show("trend-say", h("b", "p95"), ` in ${points.length} runs of ${points[0].name}. Select a run to open it.`);
   const range = () => [0, trendTop() * 1.04],
     draw = (/** @type {Chart} */ c) => points.length && drawRuns(c);
   const shown = (chart ??= new Chart(host, { height: 140, foot: 22, gutter: GUTTER, span: () => [0, points.length], range, draw }));

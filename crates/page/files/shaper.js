@@ -107,7 +107,7 @@ export class Shaper {
     const isLocal = this.known?.datacenters.length === 1 && this.known.datacenters[0].name === "local";
     if (isLocal && ["accepted", "part_accepted", "part_ended"].includes(kind)) return [];
 
-    const isBroken = kind.startsWith("threshold") && text.endsWith("failed"),
+    const isBroken = kind.startsWith("threshold"),
       fault = isBroken ? "bad" : ["paused", "resumed", "scaled", "stopping", "note"].includes(kind) ? "did" : null;
     return [["event", { id, at: seconds(at), to: null, fault, text, short: short(text, kind), isNote: kind === "note", more: "", gap: null }]];
   }
@@ -219,7 +219,6 @@ export class Shaper {
       comparison: d.comparison,
       warmup: d.after_warmup?.during_ms.map(seconds),
       ramp: d.ramp,
-      findings: d.findings,
       times: d.steps,
       gapCount: d.gaps.length,
       ...this.words,

@@ -93,7 +93,7 @@ export async function history(filter) {
 const inMs = unit => unit === "seconds";
 
 /**
- * What changed from one run to another: { before, after, headline, conditions, changes }. Without the first, it is the
+ * What changed from one run to another: { before, after, outcome, reason, conditions, changes }. Without the first, it is the
  * baseline of the second, or the run before it; null if there is none.
  */
 export async function compare(before, after) {

@@ -20,7 +20,7 @@ pub const FILES: &[(&str, &str)] = files!(
     "format.js" "frame.js" "histogram.js" "idle.js" "lanes.js" "measures.js" "model.js" "new.js" "parts.js"
     "run-actions.js" "run-baseline.js" "run-capacity.js" "run-causes.js" "run-charts.js" "run-head.js" "run-tables.js" "run.js" "runs.js" "scale.js" "shaper.js"
     "token.js" "source.js" "strip.js" "limit.js" "runs-trend.js" "warmup.js" "uploads.js" "windows.js"
-    "data-table.js" "live-report.js" "range-tables.js" "run-errors.js" "run-overview.js" "run-summary.js" "target-rank.js"
+    "data-table.js" "live-report.js" "range-tables.js" "run-errors.js" "run-overview.js" "run-summary.js" "target-charts.js"
 );
 
 /// Looks up a file in [`FILES`].

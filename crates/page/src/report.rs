@@ -35,7 +35,7 @@ pub(crate) const MODULES: [&str; 34] = [
     "data-table.js",
     "range-tables.js",
     "live-report.js",
-    "target-rank.js",
+    "target-charts.js",
     "run-errors.js",
     "run-summary.js",
     "run-overview.js",

@@ -59,21 +59,21 @@ test("a threshold without data fails, and the page still shows it", () => {
 });
 
 test("a finished run has the headline of its report, whatever its thresholds are", () => {
-  for (const [headline, word, text] of [
-    ["PASSED: both thresholds passed, but no iteration finished", "✓ Passed", "both thresholds passed, but no iteration finished"],
-    ["FAILED: the datacenter eu was lost", "✗ Failed", "the datacenter eu was lost"],
-    ["INCONCLUSIVE: load is missing: all VUs were busy", "! Inconclusive", "load is missing: all VUs were busy"],
-    ["DONE: the exit code is 0, as in Locust", "Done", "the exit code is 0, as in Locust"],
-    ["CANCELLED: stopped by the user", "■ Cancelled", "stopped by the user"],
-    ["TIMED OUT", "■ Timed out", undefined],
-    ["Capacity: 150/s", "Capacity: 150/s", undefined],
+  for (const [word, reason, shown] of [
+    ["PASSED", "both thresholds passed, but no iteration finished", ["✓ Passed", "both thresholds passed, but no iteration finished"]],
+    ["FAILED", "the datacenter eu was lost", ["✗ Failed", "the datacenter eu was lost"]],
+    ["INCONCLUSIVE", "load is missing: all VUs were busy", ["! Inconclusive", "load is missing: all VUs were busy"]],
+    ["DONE", "the exit code is 0, as in Locust", ["Done", "the exit code is 0, as in Locust"]],
+    ["CANCELLED", "stopped by the user", ["■ Cancelled", "stopped by the user"]],
+    ["TIMED OUT", "", ["■ Timed out", ""]],
+    [null, "CAPACITY: 150/s", ["CAPACITY: 150/s", undefined]],
   ]) {
     const { shaper } = ended({});
-    shaper.texts({ report: { headline } });
+    shaper.texts({ report: { verdict: { word, reason } } });
 
     const says = verdict(shaper.summary(SUMMARY).at(-1)[1]);
 
-    assert.deepEqual([says.word, says.text], [word, text]);
+    assert.deepEqual([says.word, says.text], shown);
   }
 });
 

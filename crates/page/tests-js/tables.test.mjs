@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import test from "node:test";
 import { sortedRows } from "../files/data-table.js";
 import { isExampleOf } from "../files/run-errors.js";
-import { rankedSeries } from "../files/target-rank.js";
 
 test("numbers sort by value, and missing values come last in both directions", () => {
   const cells = [{ text: "–", value: null }, { text: "1.20 s", value: 1200 }, { text: "90 ms", value: 90 }];
@@ -22,20 +21,6 @@ test("an example appears only under its own step and cause", () => {
   assert(!isExampleOf({ ...withoutCause, cause: "HTTP 502" }, row));
   assert(!isExampleOf({ ...withoutCause, cause: "HTTP 503", step: "shop/cart" }, row));
   assert(!isExampleOf(withoutCause, row));
-});
-
-test("the exporter's own metrics come last, unless a finding names them", () => {
-  const series = {
-    pg_exporter_last_scrape_duration_seconds: [1, 2],
-    "mean(go_gc_duration_seconds)": [1, 2],
-    pg_database_size_bytes: [null, 5, 5],
-    'pg_locks_count{job="pg_exporter_1"}': [0, 9],
-    process_open_fds: [1, 900],
-  };
-
-  const names = rankedSeries(series, ["`process_open_fds` went from 1 to 900."]);
-
-  assert.deepEqual(names, Object.keys(series).reverse());
 });
 
 test("an example appears under the row with its server's message, or with its outcome", () => {
