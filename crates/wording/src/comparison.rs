@@ -195,6 +195,8 @@ pub fn comparison_text(comparison: &Comparison) -> String {
 
 #[cfg(test)]
 mod tests {
+    use hyperscale_results::Interval;
+
     use super::*;
 
     /// A change from one second.

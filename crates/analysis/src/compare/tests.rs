@@ -321,11 +321,11 @@ fn steps_that_are_named_after_ids_are_compared_together() {
         })
     };
 
-    assert!(items(1.0).headline.starts_with("NO CHANGE"), "{}", items(1.0).in_words());
+    assert!(items(1.0).headline.starts_with("NO CHANGE"), "{}", comparison_text(&items(1.0)));
     assert!(
         items(2.0).headline.contains(" of browse/GET /item/* rose"),
         "{}",
-        items(2.0).in_words()
+        comparison_text(&items(2.0))
     );
 }
 

@@ -209,8 +209,9 @@ impl FinishedRun<'_> {
             target_metrics: None,
             screenshots: statistics.screenshots.complete().cloned().collect(),
             saved_rows: statistics.saved_rows.batches().to_vec(),
-            // Only a capacity search has trials.
+            // The gate adds the record once that has no private values.
             record: None,
+            // Only a capacity search has trials.
             failing_trial: None,
         };
 

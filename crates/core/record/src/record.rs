@@ -123,7 +123,8 @@ impl<'a> RunRecord<'a> {
         self.statistics.to_mut().remove_files();
 
         let histories = self.parts.iter().flat_map(|part| part.interrupted.iter());
-        let attempts = histories.flat_map(|history| &history.shards).flat_map(|it| &it.attempts);
+        let attempts =
+            histories.flat_map(|history| &history.shards).flat_map(|shard| &shard.attempts);
         let names =
             attempts.filter_map(|attempt| self.node_names.get_key_value(&attempt.worker.id));
         self.node_names = Cow::Owned(names.map(|(node, name)| (*node, name.clone())).collect());

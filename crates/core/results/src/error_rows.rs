@@ -28,13 +28,13 @@ const LIVE_ROWS_MAX: usize = 100;
 const EXAMPLE_WIDTH: usize = 240;
 
 impl JobResult {
-    /// Fills in the errors of the whole job. Call it before [`Self::add_analysis`], because the
+    /// Fills in the errors of the whole job. Call it before the analysis, because the
     /// findings read them.
     pub fn add_errors(&mut self, table: &ErrorTable) {
         self.summary.errors = self.errors_of(&self.summary.steps, table, 0);
     }
 
-    /// Fills in the errors after the warm-up. Call it after [`Self::add_analysis`], with the same
+    /// Fills in the errors after the warm-up. Call it after the analysis, with the same
     /// `by_due`. `window` is the length of the job's windows.
     pub fn add_errors_after_warmup(
         &mut self,

@@ -57,6 +57,7 @@ mod tool_exit;
 mod totals;
 mod views;
 mod vus;
+mod warmup;
 mod workers;
 
 pub use hyperscale_metrics::{LoadCause, OwnLimit};

@@ -19,10 +19,8 @@ use crate::comparison::Comparison;
 use crate::connections::ConnectionSummary;
 use crate::errors::ErrorSummary;
 use crate::generator::GeneratorView;
-use crate::idle::IdleView;
 use crate::load_limit::{Capacity, Ramp};
 use crate::number::millis;
-use crate::result::JobResult;
 use crate::servers::{Cause, ServerSummary};
 use crate::stages::StageView;
 use crate::standard_metrics::is_standard_metric;
@@ -253,23 +251,6 @@ pub struct AfterWarmup {
     pub datacenters: Vec<DatacenterFigures>,
     /// As in the summary.
     pub metrics: Vec<MetricSummary>,
-}
-
-impl AfterWarmup {
-    /// The latency of all steps together.
-    #[must_use]
-    pub fn latency(&self) -> Latency {
-        Latency::of_metric(&self.metrics, BuiltIn::Latency)
-    }
-
-    /// The part of the job's duration that followed the warm-up.
-    #[must_use]
-    pub fn duration_ms(&self, result: &JobResult) -> u64 {
-        // Like the job's duration, test time leaves out waits and pauses.
-        let (_, end_ms) = self.during_ms;
-        let end = IdleView::clock(&result.idle).test_time(Duration::from_millis(end_ms));
-        result.summary.duration_ms.saturating_sub(millis(end))
-    }
 }
 
 /// Results of a check.

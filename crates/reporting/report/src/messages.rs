@@ -63,8 +63,8 @@ fn texts(result: &JobResult) -> Value {
         "metrics": metrics,
         "notes": notes,
         "caveats": load_caveats(summary),
-        "target": result.target_metrics.as_ref().map(|it| OrderedCharts::of(it, &summary.claims)),
-        "own": metric_charts(result).as_ref().map(|it| OrderedCharts::of(it, &[])),
+        "target": result.target_metrics.as_ref().map(|metrics| OrderedCharts::of(metrics, &summary.claims)),
+        "own": metric_charts(result).as_ref().map(|metrics| OrderedCharts::of(metrics, &[])),
         "idle": result.idle,
     })
 }

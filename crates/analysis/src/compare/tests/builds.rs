@@ -137,8 +137,18 @@ fn noise_that_hits_both_builds_hides_no_regression_and_causes_none() {
         let equal = run([USUAL, USUAL], Jitter(0.2), seed, &[]);
         let slower = run([USUAL, Pay { slowdown: 1.1, ..USUAL }], Jitter(0.2), seed, &[]);
 
-        assert_eq!(equal.summary.verdict, Verdict::Passed, "{}", comparison(&equal).in_words());
-        assert_eq!(slower.summary.verdict, Verdict::Failed, "{}", comparison(&slower).in_words());
+        assert_eq!(
+            equal.summary.verdict,
+            Verdict::Passed,
+            "{}",
+            hyperscale_wording::comparison_text(comparison(&equal))
+        );
+        assert_eq!(
+            slower.summary.verdict,
+            Verdict::Failed,
+            "{}",
+            hyperscale_wording::comparison_text(comparison(&slower))
+        );
     }
 }
 

@@ -97,7 +97,9 @@ impl OwnedJob {
                 .and_then(|report| state.direction.included_until(report.steering_version)),
             peak_workers: progress.map_or(0, |progress| progress.peak_workers),
             peak_cores: progress.map_or(0, |progress| progress.peak_cores),
-            wait_reasons: progress.map(|it| it.wait_reasons.clone()).unwrap_or_default(),
+            wait_reasons: progress
+                .map(|progress| progress.wait_reasons.clone())
+                .unwrap_or_default(),
             outcome: end.map(|end| PartOutcome {
                 status: end.status.clone(),
                 is_missing: end.is_missing,
