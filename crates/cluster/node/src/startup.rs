@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use hyperscale_engine::{CoreEvent, Engine, EngineConfig, Targets};
+use hyperscale_engine::{CoreEvent, CoreTime, Engine, EngineConfig, Targets};
 use hyperscale_gate::GateConfig;
 use hyperscale_history::{History, Retention};
 use hyperscale_manager::ManagerConfig;
@@ -396,6 +396,7 @@ fn engine_settings(config: &NodeConfig, targets: Targets, memory_limit: u64) -> 
         scraper: Some(hyperscale_observe::new_scraper),
         core_silence: timers.core_silence,
         transcript: config.transcript.clone(),
+        time: CoreTime::Real,
     }
 }
 

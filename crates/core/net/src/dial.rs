@@ -327,8 +327,10 @@ impl Dialer {
             };
             stream::connect_with_buffer(address, source, buffer_bytes)
         };
-        let mut stream =
-            happy_eyeballs::first_connection(&addresses, *connect_timeout, connect).await?;
+        let mut stream = match &self.targets.virtual_network {
+            Some(network) => network.connect()?,
+            None => happy_eyeballs::first_connection(&addresses, *connect_timeout, connect).await?,
+        };
         self.count_opened();
         self.reached.note_origin(origin, traffic != Traffic::Other);
 

@@ -49,6 +49,7 @@ mod tls;
 mod tls_client;
 mod tunnel;
 mod unsent;
+mod virtual_network;
 
 pub use crate::backend_choice::HAS_OPENSSL;
 pub use crate::close_notify::CloseNotify;
@@ -72,3 +73,4 @@ pub use crate::tls::{
 };
 pub use crate::tls_client::{AlpnProtocols, probe};
 pub use crate::unsent::Unsent;
+pub use crate::virtual_network::VirtualNetwork;

@@ -18,6 +18,8 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use hyperscale_plan::TargetRule;
 
+use crate::virtual_network::VirtualNetwork;
+
 /// What the operator of a worker allows and denies.
 #[derive(Debug, Clone, Default)]
 pub struct Targets {
@@ -31,6 +33,8 @@ pub struct Targets {
     pub nodes: Vec<TargetRule>,
     /// Listen addresses that the cluster's nodes advertise.
     pub cluster: Addresses,
+    /// If it is set, allowed TCP connections go here instead of to their address.
+    pub virtual_network: Option<VirtualNetwork>,
 }
 
 /// The worker does not allow a target. The message names the responsible setting.

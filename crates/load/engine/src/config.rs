@@ -33,6 +33,18 @@ pub struct EngineConfig {
     pub core_silence: Duration,
     /// Receives the logs and requests of tests, if a client displays them.
     pub transcript: Option<Transcript>,
+    /// The time that the cores run in.
+    pub time: CoreTime,
+}
+
+/// The time that the cores of an engine run in.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CoreTime {
+    /// Each core is a thread.
+    Real,
+    /// Each core is a local task of the caller's runtime, whose clock a test has paused. The cores
+    /// use only that runtime's timers, and report no CPU usage, so the machine cannot affect them.
+    Virtual,
 }
 
 impl EngineConfig {
@@ -50,6 +62,7 @@ impl EngineConfig {
             plugins: Vec::new(),
             core_silence: Duration::from_secs(10),
             transcript: None,
+            time: CoreTime::Real,
         }
     }
 }

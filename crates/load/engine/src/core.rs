@@ -17,7 +17,7 @@ use tokio::runtime::LocalOptions;
 use tokio::sync::mpsc;
 
 use crate::attempt::Attempt;
-use crate::config::EngineConfig;
+use crate::config::{CoreTime, EngineConfig};
 use crate::messages::{Command, CoreEvent, CoreMessage};
 use crate::run::CoreState;
 
@@ -31,11 +31,27 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 #[error("cannot start a thread of the load engine")]
 pub struct CoreError(#[from] std::io::Error);
 
+/// What a core runs on.
+#[derive(Debug)]
+pub(crate) enum CoreHost {
+    Thread(JoinHandle<()>),
+    Task(tokio::task::JoinHandle<()>),
+}
+
+impl CoreHost {
+    pub(crate) fn is_finished(&self) -> bool {
+        match self {
+            Self::Thread(thread) => thread.is_finished(),
+            Self::Task(task) => task.is_finished(),
+        }
+    }
+}
+
 /// The engine's handle on a core thread.
 #[derive(Debug)]
 pub(crate) struct Core {
     pub(crate) commands: mpsc::Sender<Command>,
-    pub(crate) thread: JoinHandle<()>,
+    pub(crate) host: CoreHost,
     /// Heartbeat counter: it rises as long as the thread polls its tasks.
     pub(crate) heartbeats: Arc<AtomicU64>,
     pub(crate) last_heartbeats: u64,
@@ -52,7 +68,7 @@ impl Core {
         self.silence =
             if heartbeats == self.last_heartbeats { self.silence + passed } else { Duration::ZERO };
         self.last_heartbeats = heartbeats;
-        !self.thread.is_finished() && self.silence < silence_max
+        !self.host.is_finished() && self.silence < silence_max
     }
 
     /// Makes the thread end once it has executed the commands in its queue.
@@ -61,20 +77,46 @@ impl Core {
     }
 }
 
-/// Starts a core thread. It ends when the sender of its commands is dropped.
+/// Starts a core. It ends when the sender of its commands is dropped.
 pub(crate) fn spawn(
     core: u32,
     config: &EngineConfig,
     bodies: &Arc<BodyBudget>,
     events: mpsc::Sender<CoreEvent>,
 ) -> Result<Core, CoreError> {
-    hyperscale_system::clock::use_precise_timers();
-
+    let time = config.time;
     let config = config.clone();
     let bodies = Arc::clone(bodies);
     let (commands, receiver) = mpsc::channel(COMMANDS_MAX);
     let shared_heartbeats = Arc::new(AtomicU64::new(0));
     let heartbeats = Arc::clone(&shared_heartbeats);
+
+    let run_core = async move || {
+        tokio::select! {
+            () = serve(core, config, bodies, receiver, events) => {}
+            () = send_heartbeats(&heartbeats) => {}
+        }
+    };
+    let host = match time {
+        CoreTime::Real => CoreHost::Thread(spawn_thread(core, run_core)?),
+        CoreTime::Virtual => CoreHost::Task(tokio::task::spawn_local(run_core())),
+    };
+
+    Ok(Core {
+        commands,
+        host,
+        heartbeats: shared_heartbeats,
+        last_heartbeats: 0,
+        silence: Duration::ZERO,
+        is_lost: false,
+    })
+}
+
+fn spawn_thread(
+    core: u32,
+    run_core: impl AsyncFnOnce() + Send + 'static,
+) -> Result<JoinHandle<()>, CoreError> {
+    hyperscale_system::clock::use_precise_timers();
 
     // The thread sends an error if it cannot build its runtime, and otherwise closes the channel.
     let (error_sender, startup_error) = std::sync::mpsc::sync_channel(1);
@@ -93,25 +135,13 @@ pub(crate) fn spawn(
 
         // Commands and heartbeats run in the main future. A spawned task could wait behind
         // thousands of VUs on a busy core.
-        runtime.block_on(async {
-            tokio::select! {
-                () = serve(core, config, bodies, receiver, events) => {}
-                () = send_heartbeats(&heartbeats) => {}
-            }
-        });
+        runtime.block_on(run_core());
     })?;
 
-    if let Ok(error) = startup_error.recv() {
-        return Err(error.into());
+    match startup_error.recv() {
+        Ok(error) => Err(error.into()),
+        Err(std::sync::mpsc::RecvError) => Ok(thread),
     }
-    Ok(Core {
-        commands,
-        thread,
-        heartbeats: shared_heartbeats,
-        last_heartbeats: 0,
-        silence: Duration::ZERO,
-        is_lost: false,
-    })
 }
 
 async fn send_heartbeats(heartbeats: &AtomicU64) {
@@ -123,7 +153,7 @@ async fn send_heartbeats(heartbeats: &AtomicU64) {
 
 /// Executes the commands of the engine, until the engine is dropped.
 /// A command for an attempt that is unknown or over is ignored.
-pub(crate) async fn serve(
+async fn serve(
     core: u32,
     config: EngineConfig,
     bodies: Arc<BodyBudget>,
@@ -239,5 +269,6 @@ fn new_core_state(
         plugins: config.plugins.into(),
         bodies,
         transcript: config.transcript,
+        time: config.time,
     }
 }

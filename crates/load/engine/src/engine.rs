@@ -14,7 +14,7 @@ use hyperscale_plan::{Batch, LoadSteering, RowLease, Supply};
 use hyperscale_protocol::BodyBudget;
 use tokio::sync::mpsc;
 
-use crate::config::EngineConfig;
+use crate::config::{CoreTime, EngineConfig};
 use crate::core::{Core, CoreError};
 use crate::merger::{AttemptUpdate, Merger};
 use crate::messages::{Command, CoreEvent, CoreMessage, Shared, StartTimes};
@@ -91,9 +91,11 @@ impl Engine {
 
         // Reading the system's CAs can take hundreds of milliseconds. On a core, it would delay
         // the load of any job that already runs there.
-        std::thread::Builder::new()
-            .name("trust-store".to_owned())
-            .spawn(|| hyperscale_net::load_trust_store(&hyperscale_plan::Tls::default()))?;
+        if config.time == CoreTime::Real {
+            std::thread::Builder::new()
+                .name("trust-store".to_owned())
+                .spawn(|| hyperscale_net::load_trust_store(&hyperscale_plan::Tls::default()))?;
+        }
 
         let engine = Self {
             cores,
@@ -369,7 +371,7 @@ impl Engine {
     pub fn restore_cores(&mut self) -> Vec<u32> {
         let mut restored = Vec::new();
         for (number, core) in (0..).zip(&mut self.cores) {
-            if !(core.is_lost && core.thread.is_finished()) {
+            if !(core.is_lost && core.host.is_finished()) {
                 continue;
             }
             match self.spawner.spawn(number) {

@@ -64,7 +64,7 @@ pub use hyperscale_net::{Addresses, Targets};
 pub use hyperscale_plan::TargetRule;
 pub use hyperscale_protocol::{PluginRule, Registry};
 
-pub use crate::config::EngineConfig;
+pub use crate::config::{CoreTime, EngineConfig};
 pub use crate::core::CoreError;
 pub use crate::engine::{Engine, LostCores};
 pub use crate::error::RuntimeError;

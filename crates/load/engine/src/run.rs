@@ -33,6 +33,7 @@ use hyperscale_protocol::{BodyBudget, Context, PluginRule, Registry, Scraper};
 use hyperscale_protocol_http::Protocols;
 use tokio::sync::{Notify, mpsc};
 
+use crate::config::CoreTime;
 use crate::error::PrepareError;
 use crate::messages::{CoreEvent, CoreMessage, Shared};
 use crate::policy::{Lifecycle, Policy};
@@ -76,6 +77,7 @@ pub(crate) struct CoreState {
     pub(crate) plugins: Rc<[PluginRule]>,
     pub(crate) bodies: Arc<BodyBudget>,
     pub(crate) transcript: Option<Transcript>,
+    pub(crate) time: CoreTime,
 }
 
 /// The transfer of an arrival rate's remaining load to another attempt.
@@ -261,6 +263,10 @@ impl Run {
 
     pub(crate) fn stop_limit(&self) -> Duration {
         self.core_state.stop_limit
+    }
+
+    pub(crate) fn core_time(&self) -> CoreTime {
+        self.core_state.time
     }
 
     pub(crate) fn progress(&self) -> &Counters {

@@ -20,7 +20,6 @@ use hyperscale_plan::{
 use tokio::runtime::LocalOptions;
 
 use super::*;
-use crate::core::{COMMANDS_MAX, serve};
 use crate::engine::Engine;
 use crate::error::RuntimeError;
 use crate::merger::AttemptUpdate;
@@ -306,24 +305,7 @@ fn config(cores: u32) -> EngineConfig {
 }
 
 fn engine_of_tasks() -> (Engine, mpsc::Receiver<CoreEvent>) {
-    let (mut engine, _) = Engine::start(&config(0)).unwrap();
-    let (events, receiver) = mpsc::channel(4_096);
-    for core in 0..2 {
-        let (commands, queue) = mpsc::channel(COMMANDS_MAX);
-        let bodies = Arc::new(BodyBudget::new(0));
-        tokio::task::spawn_local(serve(core, config(2), bodies, queue, events.clone()));
-        let (thread, heartbeats, silence) =
-            (std::thread::spawn(|| ()), Arc::default(), Duration::ZERO);
-        engine.cores.push(Core {
-            commands,
-            thread,
-            heartbeats,
-            last_heartbeats: 0,
-            silence,
-            is_lost: false,
-        });
-    }
-    (engine, receiver)
+    Engine::start(&EngineConfig { time: CoreTime::Virtual, ..config(2) }).unwrap()
 }
 
 impl Observed {

@@ -11,6 +11,7 @@ use hyperscale_metrics::{PendingRequests, Threshold, WindowStats};
 use hyperscale_net::clock;
 use hyperscale_plan::Workflow;
 
+use crate::config::CoreTime;
 use crate::messages::CoreMessage;
 use crate::old_build::window_of_twin;
 use crate::record::strain::{CoreUsage, StrainMeter};
@@ -37,7 +38,8 @@ pub(crate) struct Reporter {
     program: Rc<dyn Program>,
     /// Any window of the attempt; the others are derived from it.
     windows: OpenWindow,
-    strain: StrainMeter,
+    /// `None` in virtual time, in which a core takes no CPU time.
+    strain: Option<StrainMeter>,
 }
 
 impl Reporter {
@@ -46,7 +48,7 @@ impl Reporter {
             run.protocols.late().deliveries.turn_off();
         }
 
-        let strain = StrainMeter::new(run.registry());
+        let strain = (run.core_time() == CoreTime::Real).then(|| StrainMeter::new(run.registry()));
         Self { run, program, windows, strain }
     }
 
@@ -178,7 +180,7 @@ impl Reporter {
             return CoreUsage::default();
         }
 
-        let mut usage = self.strain.take();
+        let mut usage = self.strain.as_mut().map(StrainMeter::take).unwrap_or_default();
         if let Some(process) = self.program.external_process() {
             usage.strain.python = process.take_busy();
             usage.busy = usage.busy.max(usage.strain.python);

@@ -41,7 +41,7 @@ impl VuPool {
         let Some(arrivals) = self.load.arrivals() else { return Ok(()) };
         let run = Rc::clone(&self.run);
         let mut schedule = Schedule::new(&run, arrivals, begin.position)?;
-        let mut alarm = Alarm::new().map_err(ExecutionError::Timer)?;
+        let mut alarm = Alarm::new(run.core_time()).map_err(ExecutionError::Timer)?;
 
         self.spread_load();
 
