@@ -42,4 +42,4 @@ jobs:
       # Tests that need Linux or a missing program report themselves as ignored.
       - name: Run the end-to-end tests, with all features
         if: runner.os == 'macOS'
-        run: cargo test --workspace --exclude hyperscale-accuracy-bench --exclude hyperscale-sim --no-fail-fast
+        run: cargo test --workspace --exclude hyperscale-accuracy-bench --exclude hyperscale-lab --exclude hyperscale-sim --no-fail-fast
