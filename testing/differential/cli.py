@@ -14,7 +14,6 @@ from .imports import suite as imports
 from .k6 import suite as k6
 from .locust import suite as locust
 from .models import suite as models
-from .probes import suite as probes
 from .processes import CannotCompare, Process, clean_own_environment
 from .sentences import suite as sentences
 from .servers import suite as servers
@@ -28,7 +27,6 @@ SUITES = {
     "k6": k6,
     "locust": locust,
     "verdicts": verdicts,
-    "probes": probes,
     "errors": errors,
     "sentences": sentences,
     "builds": builds,
