@@ -8,7 +8,6 @@ from types import FrameType
 from .builds import suite as builds
 from .causes import experiments
 from .causes import suite as causes
-from .errors import suite as errors
 from .failover import suite as failover
 from .imports import suite as imports
 from .k6 import suite as k6
@@ -27,7 +26,6 @@ SUITES = {
     "k6": k6,
     "locust": locust,
     "verdicts": verdicts,
-    "errors": errors,
     "sentences": sentences,
     "builds": builds,
     "causes": causes,
