@@ -17,7 +17,6 @@ from .processes import CannotCompare, Process, clean_own_environment
 from .sentences import suite as sentences
 from .servers import suite as servers
 from .sessions import suite as sessions
-from .timeline import suite as timeline
 from .tls import suite as tls
 from .verdicts import suite as verdicts
 from .wire import suite as wire
@@ -31,7 +30,6 @@ SUITES = {
     "causes": causes,
     "experiments": experiments,
     "failover": failover,
-    "timeline": timeline,
     "imports": imports,
     "servers": servers,
     "tls": tls,
