@@ -8,7 +8,7 @@ modules beside this file are shared, and only `cli` knows the suites:
 - `processes` starts Hyperscale and the reference programs, and `cluster` starts a gate with workers.
 - `reports` runs a test that is given as a dictionary, and `daemons` starts a real server for it.
 - `request_log` reads the result of each single call.
-- `recording` is the HTTP server. A suite supplies only its responses. `senders` finds the worker behind a request.
+- `recording` is the HTTP server. A suite supplies only its responses.
 - `differences` compares facts, and `intended` reads the table of intended differences.
 
 See docs/internals/conformance.md.

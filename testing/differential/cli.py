@@ -8,7 +8,6 @@ from types import FrameType
 from .builds import suite as builds
 from .causes import experiments
 from .causes import suite as causes
-from .failover import suite as failover
 from .imports import suite as imports
 from .k6 import suite as k6
 from .locust import suite as locust
@@ -29,7 +28,6 @@ SUITES = {
     "builds": builds,
     "causes": causes,
     "experiments": experiments,
-    "failover": failover,
     "imports": imports,
     "servers": servers,
     "tls": tls,
