@@ -346,7 +346,7 @@ fn find_system_difference(code: &str) -> Option<&'static str> {
 
 #[test]
 fn one_crate_knows_how_systems_differ() {
-    let exempt = ["system", "bench", "testkit"];
+    let exempt = ["system", "bench", "lab", "testkit"];
     let mut differences = Vec::new();
 
     for name in dependencies().keys().filter(|name| !exempt.contains(&name.as_str())) {

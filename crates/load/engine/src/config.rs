@@ -6,6 +6,7 @@ use hyperscale_net::Targets;
 use hyperscale_plan::Transcript;
 use hyperscale_protocol::{PluginRule, Registry};
 
+use crate::core_time::CoreTime;
 use crate::run::NewScraper;
 use crate::runtime::Runtimes;
 
@@ -35,16 +36,6 @@ pub struct EngineConfig {
     pub transcript: Option<Transcript>,
     /// The time that the cores run in.
     pub time: CoreTime,
-}
-
-/// The time that the cores of an engine run in.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CoreTime {
-    /// Each core is a thread.
-    Real,
-    /// Each core is a local task of the caller's runtime, whose clock a test has paused. The cores
-    /// use only that runtime's timers, and report no CPU usage, so the machine cannot affect them.
-    Virtual,
 }
 
 impl EngineConfig {

@@ -17,7 +17,8 @@ use tokio::runtime::LocalOptions;
 use tokio::sync::mpsc;
 
 use crate::attempt::Attempt;
-use crate::config::{CoreTime, EngineConfig};
+use crate::config::EngineConfig;
+use crate::core_time::CoreTime;
 use crate::messages::{Command, CoreEvent, CoreMessage};
 use crate::run::CoreState;
 

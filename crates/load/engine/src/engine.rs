@@ -14,8 +14,9 @@ use hyperscale_plan::{Batch, LoadSteering, RowLease, Supply};
 use hyperscale_protocol::BodyBudget;
 use tokio::sync::mpsc;
 
-use crate::config::{CoreTime, EngineConfig};
+use crate::config::EngineConfig;
 use crate::core::{Core, CoreError};
+use crate::core_time::CoreTime;
 use crate::merger::{AttemptUpdate, Merger};
 use crate::messages::{Command, CoreEvent, CoreMessage, Shared, StartTimes};
 use crate::progress::Progress;

@@ -45,6 +45,7 @@
 mod attempt;
 mod config;
 mod core;
+mod core_time;
 mod engine;
 mod error;
 mod merger;
@@ -64,8 +65,9 @@ pub use hyperscale_net::{Addresses, Targets};
 pub use hyperscale_plan::TargetRule;
 pub use hyperscale_protocol::{PluginRule, Registry};
 
-pub use crate::config::{CoreTime, EngineConfig};
+pub use crate::config::EngineConfig;
 pub use crate::core::CoreError;
+pub use crate::core_time::CoreTime;
 pub use crate::engine::{Engine, LostCores};
 pub use crate::error::RuntimeError;
 pub use crate::merger::AttemptUpdate;

@@ -33,7 +33,7 @@ use hyperscale_protocol::{BodyBudget, Context, PluginRule, Registry, Scraper};
 use hyperscale_protocol_http::Protocols;
 use tokio::sync::{Notify, mpsc};
 
-use crate::config::CoreTime;
+use crate::core_time::CoreTime;
 use crate::error::PrepareError;
 use crate::messages::{CoreEvent, CoreMessage, Shared};
 use crate::policy::{Lifecycle, Policy};

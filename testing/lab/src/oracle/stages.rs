@@ -12,8 +12,9 @@ const THROUGHPUT: Rule = Rule::statistical("stages: the throughput", 1);
 const COUNTS: Rule = Rule::statistical("stages: the requests and the failures", 1);
 const PERCENTILES: Rule = Rule::statistical("stages: the percentiles", 1);
 
-/// The log counts from its first request, and a result counts in the points of a time series.
-const EDGE: f64 = 0.3;
+/// A row is accurate to a point of the time series, and the log counts from its first request,
+/// which can be this late.
+const START_TOLERANCE: f64 = 0.05;
 /// If half of the requests are slow, one request at an edge of the row decides the median. So a
 /// percentile needs more positions of each edge than a count, which only grows with the period.
 const PERCENTILE_EDGE_STEPS: i32 = 6;
@@ -24,10 +25,13 @@ const TIMEOUT_MARGIN: f64 = 0.1;
 
 pub(super) fn check(evidence: &Evidence<'_>, review: &mut Review) {
     let rows = &evidence.summary.stages;
+    let longest_point_ms = Span::of(evidence.series.iter().map(|point| point.length_ms)).high;
+    let edge = longest_point_ms / 1_000.0 + START_TOLERANCE;
+
     for (position, row) in rows.iter().enumerate() {
         let period = Span::new(row.from_ms / 1_000.0, row.to_ms / 1_000.0);
         let is_last = position + 1 == rows.len();
-        let stage = Stage { case: evidence.case, log: evidence.log, row, period, is_last };
+        let stage = Stage { case: evidence.case, log: evidence.log, row, period, edge, is_last };
 
         stage.check_load(&row.rate, true, review);
         stage.check_load(&row.vus, false, review);
@@ -43,14 +47,17 @@ struct Stage<'a> {
     log: &'a Log,
     row: &'a StageRow,
     period: Span,
+    /// The seconds by which each edge of the period may be off.
+    edge: f64,
     is_last: bool,
 }
 
 impl Stage<'_> {
     /// The periods that the row may cover in the log. Each edge moves in `steps` to either side.
     fn windows(&self, steps: i32) -> impl Iterator<Item = Span> {
-        let shifts =
-            move || (-steps..=steps).map(move |step| EDGE * f64::from(step) / f64::from(steps));
+        let shifts = move || {
+            (-steps..=steps).map(move |step| self.edge * f64::from(step) / f64::from(steps))
+        };
         let Span { low, high } = self.period;
         let starts = shifts().map(move |shift| (low + shift).max(0.0));
         let windows =

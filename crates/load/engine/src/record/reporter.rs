@@ -11,7 +11,7 @@ use hyperscale_metrics::{PendingRequests, Threshold, WindowStats};
 use hyperscale_net::clock;
 use hyperscale_plan::Workflow;
 
-use crate::config::CoreTime;
+use crate::core_time::CoreTime;
 use crate::messages::CoreMessage;
 use crate::old_build::window_of_twin;
 use crate::record::strain::{CoreUsage, StrainMeter};

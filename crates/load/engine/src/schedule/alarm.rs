@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use hyperscale_net::clock;
 use hyperscale_system::Timer;
 
-use crate::config::CoreTime;
+use crate::core_time::CoreTime;
 
 /// On a busy core, a wait of up to this length is usually over once the other tasks have run.
 const SHORT_WAIT_MAX: Duration = Duration::from_micros(50);
