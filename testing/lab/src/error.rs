@@ -15,8 +15,8 @@ pub enum LabError {
     Command(String),
     #[error("{0}")]
     Unsupported(&'static str),
-    #[error("the record is unreadable: {0}")]
-    Record(String),
+    #[error(transparent)]
+    Record(#[from] hyperscale_record::FileError),
     #[error("the access log has an unreadable line: {0}")]
     AccessLog(String),
     #[error("the run has panicked: {0}")]

@@ -98,11 +98,8 @@ impl Site<'_> {
             command.arg(format!("--cores={}", case.cluster.workers[0].cores));
         }
 
-        for (kind, file) in
-            [("json", "summary.json"), ("csv", "series.csv"), ("junit", "junit.xml")]
-        {
-            command.arg(format!("--out={kind}=../{file}"));
-        }
+        command.args(["--out=json=../summary.json", "--out=csv=../series.csv"]);
+        command.args(["--out=junit=../junit.xml", "--out=record=../run.record"]);
         command.args(test.overrides.iter().map(|(key, value)| format!("--set={key}={value}")));
         Process::start(command.arg("--quiet").args(&test.flags))
     }
@@ -182,7 +179,8 @@ impl Site<'_> {
             junit: self.world.read("junit.xml"),
             exit_code: Some(client.status.code().unwrap_or(-1)),
         };
-        Ok(RealRun { observation: Observation { log, outputs }, record: Vec::new() })
+        let record = std::fs::read(self.world.path("run.record"))?;
+        Ok(RealRun { observation: Observation { log, outputs }, record })
     }
 }
 

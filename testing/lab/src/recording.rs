@@ -7,6 +7,8 @@ use std::path::Path;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
+use hyperscale_analysis::judge;
+use hyperscale_record::RunRecord;
 
 use crate::case::Case;
 use crate::error::LabError;
@@ -61,7 +63,7 @@ impl Recording {
     ///
     /// If the record is unreadable.
     pub fn replay(self) -> Result<(Case, Observation), LabError> {
-        let result = serde_json::from_slice(&self.record)?;
+        let result = judge(&RunRecord::from_file(&self.record)?);
         Ok((self.case, Observation { log: self.log, outputs: Outputs::of(&result)? }))
     }
 }

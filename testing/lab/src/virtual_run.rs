@@ -16,12 +16,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hyperscale_analysis::compare::{ComparedRun, compare};
 use hyperscale_api::RequestErrorKind;
 use hyperscale_gate::{Reply, Request};
 use hyperscale_metrics::WindowStats;
 use hyperscale_model::JobId;
 use hyperscale_results::JobResult;
-use hyperscale_results::compare::{ComparedRun, compare};
 use hyperscale_yaml::CompileOptions;
 
 use self::cluster::VirtualCluster;

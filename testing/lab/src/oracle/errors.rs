@@ -44,7 +44,9 @@ pub(super) fn check(evidence: &Evidence<'_>, review: &mut Review) {
             .collect();
 
         let logged = members.len() as f64;
-        let allowed = Span::new(if is_crowded { 1.0 } else { logged }, logged);
+        // A client tells resets of idle connections from others, which the log cannot.
+        let may_be_split = is_crowded || row.outcome == "reset";
+        let allowed = Span::new(if may_be_split { 1.0 } else { logged }, logged);
         review.expect_within(COUNTS, &name, row.count as f64, allowed);
         let names_status = row.status.is_none() || row.cause.contains(&cause);
         review.expect(COUNTS, names_status, || format!("{name} has the status {:?}", row.status));

@@ -21,7 +21,7 @@ const LIMIT_FRACTION: f64 = 0.05;
 /// A throughput counts as sustained if it has lasted this long.
 const SUSTAINED_SECONDS: f64 = 2.0;
 /// A time is found from intervals of about a second.
-const TIME_TOLERANCE: f64 = 2.0;
+pub(super) const TIME_TOLERANCE: f64 = 2.0;
 /// A number of users is a rate times a latency, and is as uncertain as the latency.
 const USERS_FRACTION: f64 = 0.25;
 /// The number of users has one decimal.

@@ -67,7 +67,7 @@ pub(super) struct Summary {
     pub(super) stages: Vec<StageRow>,
     pub(super) ramp: Option<Ramp>,
     #[serde(default)]
-    pub(super) findings: Vec<Value>,
+    pub(super) claims: Vec<Claim>,
     pub(super) comparison: Option<Comparison>,
 }
 
@@ -246,6 +246,52 @@ pub(super) struct Ramp {
     pub(super) users: Option<f64>,
     pub(super) requests_per_second: Option<f64>,
     pub(super) step: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub(super) enum Claim {
+    Outage {
+        steps: Vec<Option<String>>,
+        at_ms: f64,
+        end: OutageEnd,
+    },
+    Rise {
+        rise: Rise,
+    },
+    Blip {
+        rise: Rise,
+    },
+    SlowStart,
+    #[serde(other)]
+    Other,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct OutageEnd {
+    /// The time of the recovery, if there was one.
+    pub(super) at_ms: Option<f64>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Rise {
+    pub(super) step: Option<String>,
+    pub(super) at_ms: f64,
+    pub(super) until_ms: Option<f64>,
+    pub(super) level: Level,
+}
+
+#[derive(Debug, Clone, Copy, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub(super) enum Level {
+    Latency { percentile: f64, high_us: f64 },
+    Errors { high: ErrorRate },
+}
+
+#[derive(Debug, Clone, Copy, Deserialize)]
+pub(super) struct ErrorRate {
+    pub(super) failed: f64,
+    pub(super) ended: f64,
 }
 
 #[derive(Debug, Deserialize)]

@@ -194,6 +194,21 @@ fn wrong_stages_and_limits_are_detected() {
 }
 
 #[test]
+fn false_and_missing_findings_are_detected() {
+    let bugs: &[Bug] = &[
+        ("findings: an incident", |run| set(run, "claims", json!([]))),
+        ("findings: a healthy", |run| {
+            run.outputs.summary["claims"] = json!([{ "kind": "slow_start" }])
+        }),
+        ("findings: nothing succeeds", |run| change(run, "claims/*/at_ms", |ms| ms / 3.0)),
+        ("findings: nothing succeeds", |run| change(run, "claims/*/end/at_ms", |ms| ms + 4_000.0)),
+        ("findings: a rise", |run| change(run, "claims/*/rise/level/high_us", |us| us * 2.0)),
+        ("findings: a rise", |run| change(run, "claims/*/rise/level/high/failed", |n| n * 3.0)),
+    ];
+    assert_detected(Family::Incidents, bugs);
+}
+
+#[test]
 fn a_wrong_comparison_is_detected() {
     let bugs: &[Bug] = &[
         ("comparison: a regression", |run| set(run, "comparison/is_worse", false)),

@@ -1,11 +1,12 @@
 //! Cases in virtual time and from recordings.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use hyperscale_lab::case::{
     Case, Language, Latency, Load, Role, Signal, Step, Target, Test, Workflow,
 };
-use hyperscale_lab::{Family, Tally, examine, run_virtual};
+use hyperscale_lab::{Family, Recording, Tally, examine, run_virtual};
 
 #[test]
 fn the_first_cases_of_each_family_pass() {
@@ -17,6 +18,19 @@ fn the_first_cases_of_each_family_pass() {
 
         assert!(tally.has_passed(), "{family:?}\n{tally}");
     }
+}
+
+#[test]
+fn all_recordings_pass() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("recordings");
+    let names =
+        folder.read_dir().unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
+    let names: Vec<String> = names.collect();
+
+    let tally =
+        Tally::of(&names, 1, |name| examine(|| Recording::load(&folder.join(name))?.replay()));
+
+    assert!(tally.has_passed(), "{tally}");
 }
 
 #[test]
