@@ -13,7 +13,6 @@ from .k6 import suite as k6
 from .locust import suite as locust
 from .models import suite as models
 from .processes import CannotCompare, Process, clean_own_environment
-from .sentences import suite as sentences
 from .servers import suite as servers
 from .sessions import suite as sessions
 from .tls import suite as tls
@@ -24,7 +23,6 @@ SUITES = {
     "k6": k6,
     "locust": locust,
     "verdicts": verdicts,
-    "sentences": sentences,
     "builds": builds,
     "causes": causes,
     "experiments": experiments,
