@@ -16,13 +16,11 @@ from .processes import CannotCompare, Process, clean_own_environment
 from .servers import suite as servers
 from .sessions import suite as sessions
 from .tls import suite as tls
-from .verdicts import suite as verdicts
 from .wire import suite as wire
 
 SUITES = {
     "k6": k6,
     "locust": locust,
-    "verdicts": verdicts,
     "builds": builds,
     "causes": causes,
     "experiments": experiments,
