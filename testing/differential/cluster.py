@@ -18,7 +18,6 @@ START_SECONDS = 60
 @dataclass(frozen=True)
 class Cluster:
     gate: str  # The address of the API.
-    worker_pids: dict[str, int]  # By the name of the worker.
 
 
 @contextmanager
@@ -27,7 +26,6 @@ def cluster(program: str, folder: Path, workers: int = 2, python: str | None = N
     env = {"PATH": os.defpath, "HOME": str(folder), **GATE_VARIABLES}
     if python:
         env.update(HYPERSCALE_ALLOW_PYTHON="true", HYPERSCALE_PYTHON=python)
-    pids: dict[str, int] = {}
 
     with ExitStack() as stack:
 
@@ -37,7 +35,6 @@ def cluster(program: str, folder: Path, workers: int = 2, python: str | None = N
             process = subprocess.Popen([program, *words], env=env, stdin=subprocess.DEVNULL, stdout=file, stderr=file)
             stack.callback(process.wait)
             stack.callback(process.kill)
-            pids[name] = process.pid
             return log
 
         def announced(prefix: str) -> str:
@@ -61,4 +58,4 @@ def cluster(program: str, folder: Path, workers: int = 2, python: str | None = N
             start(name, "worker", "--join", nodes, "--certs", certificates, "--cores", "1", "--name", name)
 
         gate = until("the workers have joined", ready, START_SECONDS)
-        yield Cluster(gate, {name: pids[name] for name in names})
+        yield Cluster(gate)
