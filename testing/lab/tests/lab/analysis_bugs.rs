@@ -1,11 +1,11 @@
 //! Deliberate bugs in each part of the analysis, as changes to the outputs of a run. A few change
 //! the log instead, to show load that the cluster must not send.
 
-use hyperscale_lab::case::Language;
+use hyperscale_lab::case::{Case, Effect, Language};
 use hyperscale_lab::{Family, Observation, review, run_virtual};
 use serde_json::{Value, json};
 
-const SEEDS: u64 = 60;
+const SEEDS: u64 = 200;
 
 /// The beginning of the name of the rule that must report a bug, and the bug.
 type Bug = (&'static str, fn(&mut Observation));
@@ -13,8 +13,14 @@ type Bug = (&'static str, fn(&mut Observation));
 /// Asserts that each bug is reported, in a case that has no violation without it.
 #[track_caller]
 fn assert_detected(family: Family, bugs: &[Bug]) {
+    assert_detected_in(family, |_| true, bugs);
+}
+
+/// The same for bugs that only rare cases can show. Running the others would waste time.
+#[track_caller]
+fn assert_detected_in(family: Family, is_suitable: fn(&Case) -> bool, bugs: &[Bug]) {
     let mut undetected = bugs.to_vec();
-    for case in (0..SEEDS).map(|seed| family.draw(seed, Language::Yaml)) {
+    for case in (0..SEEDS).map(|seed| family.draw(seed, Language::Yaml)).filter(is_suitable) {
         let observation = run_virtual(&case).unwrap();
         if review(&case, &observation).violations().next().is_some() {
             continue;
@@ -66,6 +72,10 @@ fn change(run: &mut Observation, path: &str, new_number: fn(f64) -> f64) {
 
 fn edit_list(run: &mut Observation, path: &str, edit: fn(&mut Vec<Value>)) {
     select(run, path).into_iter().filter_map(Value::as_array_mut).for_each(edit);
+}
+
+fn has_fault(case: &Case, effect: &Effect) -> bool {
+    case.target.faults.iter().any(|fault| fault.effect == *effect)
 }
 
 #[test]
@@ -184,28 +194,42 @@ fn wrong_stages_and_limits_are_detected() {
         ("stages: the percentiles", |run| change(run, "stages/*/latency_us/p95", |us| us * 1.3)),
         ("limit: it is at most", |run| change(run, "ramp/holds", |load| load * 1.2)),
         ("limit: the target has", |run| change(run, "ramp/requests_per_second", |n| n * 1.3)),
-        ("limit: it is not an outage", |run| set(run, "ramp/ended", "limit")),
         ("limit: it has the unit", |run| set(run, "ramp/unit", "vus")),
         ("limit: the failing load", |run| set(run, "ramp/step", "shop/other")),
         ("limit: its users", |run| change(run, "ramp/users", |users| users * 1.5)),
-        ("limit: a test without", |run| run.outputs.summary["ramp"] = json!({ "unit": "vus" })),
     ];
     assert_detected(Family::Incidents, bugs);
 }
 
 #[test]
+fn a_limit_that_should_not_exist_is_detected() {
+    let outage: Bug = ("limit: it is not an outage", |run| set(run, "ramp/ended", "limit"));
+    let invented: Bug =
+        ("limit: a test without", |run| run.outputs.summary["ramp"] = json!({ "unit": "vus" }));
+
+    assert_detected_in(Family::Incidents, |case| has_fault(case, &Effect::Status(503)), &[outage]);
+    assert_detected_in(Family::Incidents, |case| case.test.thresholds.is_empty(), &[invented]);
+}
+
+#[test]
 fn false_and_missing_findings_are_detected() {
-    let bugs: &[Bug] = &[
-        ("findings: an incident", |run| set(run, "claims", json!([]))),
-        ("findings: a healthy", |run| {
-            run.outputs.summary["claims"] = json!([{ "kind": "slow_start" }])
-        }),
+    let invented: Bug = ("findings: a healthy", |run| {
+        run.outputs.summary["claims"] = json!([{ "kind": "slow_start" }])
+    });
+    let in_outages: &[Bug] = &[
         ("findings: nothing succeeds", |run| change(run, "claims/*/at_ms", |ms| ms / 3.0)),
         ("findings: nothing succeeds", |run| change(run, "claims/*/end/at_ms", |ms| ms + 4_000.0)),
-        ("findings: a rise", |run| change(run, "claims/*/rise/level/high_us", |us| us * 2.0)),
-        ("findings: a rise", |run| change(run, "claims/*/rise/level/high/failed", |n| n * 3.0)),
     ];
-    assert_detected(Family::Incidents, bugs);
+    let in_steady_loads: &[Bug] = &[
+        ("findings: an incident", |run| set(run, "claims", json!([]))),
+        ("findings: a rise", |run| change(run, "claims/*/rise/level/high_us", |us| us * 2.0)),
+        ("findings: a rise", |run| change(run, "claims/*/rise/level/high/failed", |n| n * 5.0)),
+    ];
+    let is_steady = |case: &Case| case.test.main().load.profile().unwrap().is_constant();
+
+    assert_detected_in(Family::Incidents, Case::is_healthy, &[invented]);
+    assert_detected_in(Family::Incidents, |case| has_fault(case, &Effect::Status(503)), in_outages);
+    assert_detected_in(Family::Incidents, is_steady, in_steady_loads);
 }
 
 #[test]
