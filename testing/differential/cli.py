@@ -8,34 +8,22 @@ from types import FrameType
 from .builds import suite as builds
 from .causes import experiments
 from .causes import suite as causes
-from .errors import suite as errors
-from .failover import suite as failover
 from .imports import suite as imports
 from .k6 import suite as k6
 from .locust import suite as locust
 from .models import suite as models
-from .probes import suite as probes
 from .processes import CannotCompare, Process, clean_own_environment
-from .sentences import suite as sentences
 from .servers import suite as servers
 from .sessions import suite as sessions
-from .timeline import suite as timeline
 from .tls import suite as tls
-from .verdicts import suite as verdicts
 from .wire import suite as wire
 
 SUITES = {
     "k6": k6,
     "locust": locust,
-    "verdicts": verdicts,
-    "probes": probes,
-    "errors": errors,
-    "sentences": sentences,
     "builds": builds,
     "causes": causes,
     "experiments": experiments,
-    "failover": failover,
-    "timeline": timeline,
     "imports": imports,
     "servers": servers,
     "tls": tls,

@@ -6,6 +6,7 @@ use hyperscale_net::Targets;
 use hyperscale_plan::Transcript;
 use hyperscale_protocol::{PluginRule, Registry};
 
+use crate::core_time::CoreTime;
 use crate::run::NewScraper;
 use crate::runtime::Runtimes;
 
@@ -33,6 +34,8 @@ pub struct EngineConfig {
     pub core_silence: Duration,
     /// Receives the logs and requests of tests, if a client displays them.
     pub transcript: Option<Transcript>,
+    /// The time that the cores run in.
+    pub time: CoreTime,
 }
 
 impl EngineConfig {
@@ -50,6 +53,7 @@ impl EngineConfig {
             plugins: Vec::new(),
             core_silence: Duration::from_secs(10),
             transcript: None,
+            time: CoreTime::Real,
         }
     }
 }
