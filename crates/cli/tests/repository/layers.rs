@@ -10,7 +10,7 @@ type Graph = BTreeMap<String, BTreeSet<String>>;
 
 /// The directory of each crate that has a place in the layers, by its name.
 fn crates() -> BTreeMap<String, PathBuf> {
-    let unlayered = ["e2e", "fuzz", "shared-features"];
+    let unlayered = ["e2e", "fuzz", "lab", "shared-features"];
     crate_directories()
         .into_iter()
         .map(|path| (path.file_name().unwrap().to_str().unwrap().to_owned(), path))
@@ -348,7 +348,7 @@ fn find_system_difference(code: &str) -> Option<&'static str> {
 
 #[test]
 fn one_crate_knows_how_systems_differ() {
-    let exempt = ["system", "bench", "lab", "testkit"];
+    let exempt = ["system", "bench", "testkit"];
     let mut differences = Vec::new();
 
     for name in dependencies().keys().filter(|name| !exempt.contains(&name.as_str())) {
