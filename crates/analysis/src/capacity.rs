@@ -128,6 +128,9 @@ fn set_verdict(summary: &mut Summary, trial: &Trial, mut thresholds: Vec<Thresho
         }
     };
     summary.thresholds = thresholds;
+    if trial.outcome == TrialOutcome::Holds {
+        summary.objections.clear();
+    }
 
     // Generator delays during the warm-up do not count.
     if matches!(trial.outcome, TrialOutcome::Holds | TrialOutcome::Fails) {

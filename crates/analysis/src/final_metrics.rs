@@ -8,6 +8,7 @@ use hyperscale_metrics::{
 use hyperscale_model::PartIndex;
 use hyperscale_record::RunRecord;
 
+use crate::saturation::GeneratorSaturation;
 use crate::timeline::Timeline;
 use crate::verdict::evidence::DatacenterLoad;
 
@@ -22,6 +23,10 @@ pub(crate) struct FinalMetrics {
     pub(crate) sent: Vec<DatacenterLoad>,
     /// The counters of shared iterations that were never drawn, which no window has.
     pub(crate) dropped: Stats<SparseHistogram>,
+    /// The time for which the generator was at its limit.
+    pub(crate) saturation: GeneratorSaturation,
+    /// The most that this may have added to a response time.
+    pub(crate) generator_delay: Duration,
 }
 
 impl FinalMetrics {
@@ -29,7 +34,12 @@ impl FinalMetrics {
         let RunRecord { plan, statistics, parts, .. } = record;
         let merged = statistics.merged().to_sparse();
         let run_time = timeline.clock().run_time();
+        let saturation = GeneratorSaturation::of(
+            statistics.series().iter().map(|(_, length, point)| (length, point)),
+        );
         let mut metrics = Self {
+            generator_delay: saturation.largest_delay(timeline.clock().duration(), &merged),
+            saturation,
             overdue: OverdueClassifier::of(&merged, run_time, &plan.thresholds, plan.names()),
             parts: Vec::new(),
             totals: Stats::default(),

@@ -4,21 +4,22 @@ mod assembly;
 mod directed;
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyperscale_model::{EndStatus, WorkflowIndex};
 use hyperscale_record::{PartOutcome, RunEnd, RunRecord};
-use hyperscale_results::{Charts, EventRecord, JobResult, millis, moment};
+use hyperscale_results::{
+    Charts, EventRecord, JobResult, Objection, SeriesPoint, ThresholdView, millis,
+};
+use hyperscale_wording::objection_text;
 
 use self::assembly::FinishedRun;
 use self::directed::plan_with_directed_stages;
 use crate::final_metrics::FinalMetrics;
-use crate::rules::iteration_counters::evaluation_failure;
-use crate::rules::{load_failures, lost_rows};
 use crate::thresholds::periods::KeptPeriods;
-use crate::thresholds::{Evaluator, FinalEvaluation};
+use crate::thresholds::{Evaluator, FinalEvaluation, is_interrupted};
 use crate::timeline::{JobProgress, Timeline};
+use crate::verdict::EndedRun;
 
 /// Evaluates a run. The result depends on nothing but the record.
 ///
@@ -56,21 +57,61 @@ pub fn judge(record: &RunRecord<'_>) -> JobResult {
 
     let evaluator = Evaluator::of(&record);
     let status = &end.status;
-    let round =
-        evaluator.at_end(FinalEvaluation { status, metrics: &metrics, clock: &clock, load_end });
-    let unjudged = evaluator.unjudged_failures(&record.datacenter_names(), &clock, &metrics);
+    let evaluation = FinalEvaluation { status, metrics: &metrics, clock: &clock, load_end };
+    let round = evaluator.at_end(evaluation);
+    let mut thresholds = round.views;
 
-    let mut run = FinishedRun {
+    // The verdict, findings, and stages count each request at the time at which it was due.
+    let by_due =
+        SeriesPoint::all(record.statistics.series(), |point| metrics.with_overdue(point.due()));
+
+    let was_stopped_before_load = !clock.has_begun() && is_interrupted(status);
+    let is_evaluated =
+        cut_short.is_some() || (record.started.is_some() && !was_stopped_before_load);
+    let objections = if let Some(gate_lost) = &cut_short {
+        for threshold in &mut thresholds {
+            threshold.passed = false;
+            threshold.not_judged = Some("the gate was lost".to_owned());
+        }
+        vec![gate_lost.clone()]
+    } else if is_evaluated {
+        let measured = evaluator.measured(evaluation);
+        let run = EndedRun {
+            record: &record,
+            plan: &record.plan,
+            status,
+            thresholds: &thresholds,
+            accounts: &accounts,
+            gaps: &gaps,
+            skew: skew.as_ref(),
+            unreported: &unreported,
+            totals: &metrics.totals,
+            measured: &measured,
+            allowances: &evaluator.allowances(&measured, evaluation),
+            by_due: &by_due,
+            load_started_ms: millis(clock.origin()),
+        };
+        run.objections()
+    } else {
+        Vec::new()
+    };
+
+    // Reports list each failure among the thresholds.
+    let failures = objections.iter().filter(|objection| objection.is_failure());
+    thresholds.extend(failures.map(objection_text).map(ThresholdView::of_load));
+
+    let run = FinishedRun {
         record: &record,
         plan: &record.plan,
         end: &end,
+        is_evaluated,
         is_partial: cut_short.is_some()
             || !gaps.is_empty()
             || !unreported.is_empty()
             || lacks_parts(&record),
-        events: all_events(&record, cut_short.as_deref(), round.events, clock.elapsed),
-        thresholds: round.views,
-        cut_short,
+        events: all_events(&record, cut_short.as_ref(), round.events, clock.elapsed),
+        thresholds,
+        objections,
         accounts,
         gaps,
         clock,
@@ -78,15 +119,13 @@ pub fn judge(record: &RunRecord<'_>) -> JobResult {
         skew,
         workflow_starts,
         analyzed_plan,
-        unjudged,
     };
-    add_built_in_rules(&mut run, &unreported);
-    run.result(charts)
+    run.result(&by_due, charts)
 }
 
 /// Ends the open parts of a running job, because a result needs an end for each part. Returns the
 /// reason why that result is inconclusive.
-fn end_open_parts(record: &mut RunRecord<'_>) -> String {
+fn end_open_parts(record: &mut RunRecord<'_>) -> Objection {
     for part in &mut record.parts {
         part.outcome.get_or_insert(PartOutcome {
             status: EndStatus::Completed,
@@ -98,8 +137,7 @@ fn end_open_parts(record: &mut RunRecord<'_>) -> String {
     }
 
     let origin = Timeline::live(record).clock().origin();
-    let end = moment(millis(record.now), millis(origin));
-    format!("the gate was lost, and the metrics end at {end}")
+    Objection::GateLost { at_ms: millis(record.now.saturating_sub(origin)) }
 }
 
 /// Whether a datacenter was left out or given up, or some of its metrics have not arrived.
@@ -119,11 +157,11 @@ fn all_charts(record: &RunRecord<'_>, timeline: &Timeline<'_>) -> Charts {
 /// The record's events, followed by those of the final evaluation at the job time `end`.
 fn all_events(
     record: &RunRecord<'_>,
-    cut_short: Option<&str>,
+    cut_short: Option<&Objection>,
     failed_thresholds: Vec<String>,
     end: Duration,
 ) -> Vec<EventRecord> {
-    let early_end = cut_short.map(|reason| (record.now, "ended", reason.to_owned()));
+    let early_end = cut_short.map(|reason| (record.now, "ended", objection_text(reason)));
     let failures = failed_thresholds.into_iter().map(|text| (end, "threshold", text));
 
     let mut events = Vec::from_iter(record.events.iter().cloned());
@@ -132,25 +170,4 @@ fn all_events(
         events.push(EventRecord::new(id, millis(at), kind, text));
     }
     events
-}
-
-/// Adds the rules that a run has not passed to its thresholds. `unreported` are the workflows whose
-/// last metrics were lost.
-fn add_built_in_rules(run: &mut FinishedRun<'_>, unreported: &BTreeSet<WorkflowIndex>) {
-    let FinishedRun { record, plan, thresholds, accounts, .. } = run;
-    if run.cut_short.is_some() {
-        for threshold in thresholds {
-            threshold.passed = false;
-            threshold.not_judged = Some("the gate was lost".to_owned());
-        }
-        return;
-    }
-
-    if run.end.status == EndStatus::Completed {
-        let totals = &run.metrics.totals;
-        thresholds.extend(load_failures(record, totals, &run.unjudged, accounts));
-        thresholds.extend(evaluation_failure(plan, totals));
-    }
-    let rows = record.statistics.saved_rows.batches();
-    thresholds.extend(lost_rows::failures(plan, rows, accounts, unreported));
 }

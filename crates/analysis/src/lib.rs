@@ -11,8 +11,7 @@
 //!    the account of each workflow, the gaps, and the time that rates cover.
 //! 2. `thresholds` evaluates each threshold. One is inconclusive if too much of its load is missing,
 //!    or if requests of unknown outcome could make it fail.
-//! 3. `rules` adds what fails a job without any threshold, and [`verdict()`] combines all of that
-//!    with the load.
+//! 3. `verdict` asks what else keeps the run from passing, and combines that with the thresholds.
 //! 4. `conclude` examines the metrics over time: when latency rose (`findings`) and why (`causes`),
 //!    up to which load a ramp passed (`ramp`), and how a trial of a search went (`capacity`).
 //!
@@ -23,6 +22,7 @@
 
 mod capacity;
 mod causes;
+mod collected;
 pub mod compare;
 mod conclude;
 mod datacenters;
@@ -35,7 +35,6 @@ mod period;
 mod python;
 mod ramp;
 mod rows;
-mod rules;
 #[cfg(test)]
 #[path = "../../core/results/src/sample.rs"]
 mod sample;
@@ -62,5 +61,5 @@ pub use crate::saturation::GeneratorSaturation;
 pub use crate::thresholds::periods::{KeptPeriods, warmup_windows};
 pub use crate::thresholds::{ThresholdRound, watch_thresholds};
 pub use crate::timeline::{GapStart, Timeline};
-pub use crate::verdict::tool_rules::{has_lost_own_load, is_inconclusive_only_by_target};
+pub use crate::verdict::work::load_objection;
 pub use crate::verdict::{max_missing, verdict};

@@ -17,7 +17,7 @@ use std::ops::Range;
 use hyperscale_model::WorkflowIndex;
 use hyperscale_results::{JobResult, LoadCurve, PeriodStats, Ramp, RampEnd, RampUnit, SeriesPoint};
 
-use self::problem::{Problem, applicable_thresholds, find_problem, own_thresholds};
+use self::problem::{Problem, applicable_thresholds, find_problem};
 use self::throughput::{Completed, iteration_seconds, loss_rate};
 use crate::findings::outage_times;
 use crate::period::PeriodRules;
@@ -69,7 +69,7 @@ impl Level<'_> {
 /// Returns `None` unless the load rose, and a threshold of the user was measured. `series` counts
 /// each request at the time at which it was due.
 pub(crate) fn find_ramp_limit(result: &JobResult, series: &[SeriesPoint]) -> Option<Ramp> {
-    own_thresholds(&result.plan).next()?;
+    result.plan.thresholds.first()?;
     let curve = LoadCurve::of(result)?;
     let outages = outage_times(result, series, &curve);
     let levels = evaluate_levels(result, &curve, series, &outages)?;

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use hyperscale_metrics::{Histogram, Point, Stats, Strain, Unmeasured};
+use hyperscale_metrics::{
+    Histogram, Point, SparseHistogram, Stats, Strain, TIMED_IN_PYTHON, Unmeasured,
+};
 use hyperscale_plan::{Load, LoadKind, Plan};
 use hyperscale_results::duration;
 
@@ -176,6 +178,29 @@ impl GeneratorSaturation {
             Self { late: Duration::ZERO, ..self }.longest()
         };
         out_of_cpu > self.longest() / 2
+    }
+
+    /// The most that the generator may have added to the response times of a test.
+    pub(crate) fn largest_delay(
+        self,
+        test_duration: Duration,
+        stats: &Stats<SparseHistogram>,
+    ) -> Duration {
+        let is_timed_in_python = stats.series.iter().any(|(key, _)| key.metric == TIMED_IN_PYTHON);
+        // Iterations also start late if the target keeps all VUs busy.
+        let of_threads = Self { late: Duration::ZERO, python: Duration::ZERO, ..self };
+
+        if is_timed_in_python
+            && (Self { python: self.python, ..Self::default() }).is_bottleneck(test_duration)
+        {
+            // A response then waits for all other users of its process.
+            Duration::MAX
+        } else if of_threads.is_bottleneck(test_duration) {
+            // A thread notices a response as late as it starts an iteration.
+            stats.lag.to_dense().percentile(99.0)
+        } else {
+            Duration::ZERO
+        }
     }
 
     /// Whether the time at the limit exceeds a quarter of `part`, a possibly short period of a run.

@@ -1,6 +1,6 @@
 //! Significance tests, which tell whether chance explains the difference between two counts.
 //!
-//! Both use the G-test, which stays close to the exact test for few events. The square root of the
+//! They use the G-test, which stays close to the exact test for few events. The square root of the
 //! G statistic can be read as a number of standard deviations.
 
 /// One term of the G statistic.
@@ -41,6 +41,21 @@ pub(crate) fn count_rise(
 
     let direction = second_events * first_occasions - first_events * second_occasions;
     g.max(0.0).sqrt().copysign(direction)
+}
+
+/// An upper bound of the probability that at least `bad` of `total` independent events are bad, if each
+/// is with the probability `rate`. It is the Chernoff bound, which is exact if all are bad.
+#[must_use]
+#[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+pub(crate) fn chance_of_at_least(bad: u64, total: u64, rate: f64) -> f64 {
+    let bad = bad as f64;
+    let total = total as f64;
+    if bad <= total * rate {
+        return 1.0;
+    }
+
+    let g = g_term(bad, total * rate) + g_term(total - bad, total * (1.0 - rate));
+    (-g / 2.0).exp()
 }
 
 /// The median, or the upper of the two middle values.

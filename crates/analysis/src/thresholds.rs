@@ -4,7 +4,10 @@
 //! the limit is only a failure if it *counts*. For example, it does not count before the load has
 //! begun, or while there are too few samples.
 
+mod allowances;
+mod every;
 pub(crate) mod periods;
+mod recent;
 mod scopes;
 
 use std::collections::BTreeSet;
@@ -14,9 +17,9 @@ use hyperscale_metrics::{
     DatacenterMetrics, ServerResult, SparseHistogram, TargetMetrics, ThresholdResult,
 };
 use hyperscale_model::{EndStatus, PartIndex, WorkflowIndex};
-use hyperscale_plan::{Aggregate, BuiltIn, Comparison, Load, Plan, Threshold};
+use hyperscale_plan::{Aggregate, BuiltIn, Comparison, FlowMetric, Load, Plan, Threshold};
 use hyperscale_record::{RunRecord, Statistics, ThresholdHistory};
-use hyperscale_results::{ThresholdView, is_request_name_guard, millis, threshold_label};
+use hyperscale_results::{FailedPeriod, ThresholdView, millis, threshold_label};
 use hyperscale_wire::{WorkflowReport, WorkflowState};
 
 use self::scopes::{MetricReader, Times, threshold_view};
@@ -24,7 +27,6 @@ use crate::final_metrics::FinalMetrics;
 use crate::timeline::{Clock, Lifecycle, Timeline};
 use crate::verdict::assessment::{Assessment, Doubt};
 use crate::verdict::evidence::Evidence;
-use crate::verdict::failures::UnjudgedFailures;
 use crate::warmup::Coverage;
 
 /// Within this time after a start or a pause, all workers have reported their VUs.
@@ -90,18 +92,27 @@ struct Evaluation {
     /// The reason that the threshold has neither passed nor failed.
     inconclusive: Option<String>,
     has_failing_estimate: bool,
-    warning: Option<String>,
+    value_with_failures: Option<f64>,
+    failed_periods: Vec<FailedPeriod>,
     /// False if the value would look like a failure, but says nothing about the target.
     shows_value: bool,
 }
 
 impl Evaluation {
+    const fn fail_with(&mut self, value: Option<f64>) {
+        self.result.value = value;
+        self.result.passes = false;
+        self.has_failed = true;
+        self.shows_value = true;
+    }
+
     fn into_view(self, threshold: &Threshold, failing_since: Option<Duration>) -> ThresholdView {
         ThresholdView {
             passed: !self.has_failed && self.inconclusive.is_none(),
             not_judged: self.inconclusive,
             has_failing_estimate: self.has_failing_estimate,
-            warning: self.warning,
+            value_with_failures: self.value_with_failures,
+            failed_periods: self.failed_periods,
             value: if self.shows_value { self.result.value } else { None },
             ..threshold_view(threshold, &self.result, failing_since)
         }
@@ -187,7 +198,7 @@ impl<'r> Evaluator<'r> {
         let mut views = Vec::new();
         let mut events = Vec::new();
         for (index, threshold) in self.plan.thresholds.iter().enumerate() {
-            let evaluation = match measured {
+            let mut evaluation = match measured {
                 _ if threshold.is_about_servers() => {
                     self.evaluate_on_servers(threshold, &server_metrics, round)
                 }
@@ -196,6 +207,20 @@ impl<'r> Evaluator<'r> {
                 }
                 Some(_) | None => self.evaluate_threshold(threshold, round),
             };
+
+            // The totals of a long test move slowly, so `abort` also reacts to its recent past.
+            let recent_failure = measured.and_then(|_| self.recent_failure(threshold, round));
+            if let Some(value) = recent_failure.filter(|_| !evaluation.has_failed) {
+                evaluation.fail_with(Some(value));
+            }
+            // A period that has failed cannot recover.
+            if measured.is_some()
+                && threshold.every.is_some()
+                && !evaluation.has_failed
+                && history[index].failing_since.is_some()
+            {
+                evaluation.fail_with(history[index].failing_value);
+            }
 
             // The threshold that has aborted the job stays failed even if it recovers, and keeps
             // the value at which it last failed.
@@ -224,7 +249,9 @@ impl<'r> Evaluator<'r> {
                 // `since` is a job time. The conversion to test time keeps waits and pauses from
                 // counting toward `for_at_least`.
                 let failing_for = round.clock.now.saturating_sub(round.clock.test.test_time(since));
-                if threshold.abort && failing_for >= threshold.for_at_least {
+                if threshold.abort
+                    && (failing_for >= threshold.for_at_least || recent_failure.is_some())
+                {
                     aborting.get_or_insert_with(|| threshold_label(threshold));
                 }
             } else {
@@ -232,10 +259,8 @@ impl<'r> Evaluator<'r> {
             }
 
             let mut view = evaluation.into_view(threshold, *failing_since);
-            view.is_implicit |= is_request_name_guard(self.plan, index);
-            view.is_value_assumed = !view.is_implicit
-                && view.value == Some(0.0)
-                && self.is_zero_assumed(threshold, round);
+            view.is_value_assumed =
+                view.value == Some(0.0) && self.is_zero_assumed(threshold, round);
             views.push(view);
         }
 
@@ -295,7 +320,8 @@ impl<'r> Evaluator<'r> {
             has_failed: !result.passes && counts && inconclusive.is_none(),
             inconclusive,
             has_failing_estimate: false,
-            warning: None,
+            value_with_failures: None,
+            failed_periods: Vec::new(),
             shows_value: true,
         }
     }
@@ -317,15 +343,21 @@ impl<'r> Evaluator<'r> {
         let clock = &round.clock;
         let after_warmup = self.without_warmup(written, round);
         let threshold = after_warmup.as_ref().unwrap_or(written);
-        let mut times =
-            Times { load_end: round.load_end, ..self.times(threshold, clock, round.elapsed) };
-        // `times.run` is the divisor of rates, which must exclude the warm-up like the counts do.
-        if after_warmup.is_some() {
-            let (warmup_end, _) = clock.after_warmup();
-            times.run = self.time_after(written, clock, warmup_end);
-        }
+
         // A doubt is a reason why the value is inconclusive, such as missing load.
-        let Assessment { result, doubt, warning } = self.assess(threshold, times, round);
+        let (Assessment { result, doubt, value_with_failures }, failed_periods) =
+            match threshold.every {
+                Some(length) => self.assess_periods(threshold, length, round),
+                None => {
+                    let mut times = self.times(threshold, round);
+                    // `times.run` is the divisor of rates, which must exclude the warm-up like the counts do.
+                    if after_warmup.is_some() {
+                        let (warmup_end, _) = clock.after_warmup();
+                        times.run = self.time_after(written, clock, warmup_end);
+                    }
+                    (self.assess(threshold, times, round), Vec::new())
+                }
+            };
 
         let is_of_vus = threshold.metric == BuiltIn::Vus.definition().name;
         let has_begun =
@@ -343,7 +375,7 @@ impl<'r> Evaluator<'r> {
 
         let is_final = round.end.is_some();
         let has_failing_estimate = matches!(doubt, Some(Doubt::Underrepresented(_)));
-        let inconclusive = if is_final && !counts && !self.plan.policies.passes_without_data {
+        let inconclusive = if is_final && !counts {
             Some(NEVER_BEGAN.to_owned())
         } else {
             doubt.map(|doubt| doubt.to_string())
@@ -353,7 +385,8 @@ impl<'r> Evaluator<'r> {
             has_failed: !result.passes && counts && inconclusive.is_none(),
             inconclusive,
             has_failing_estimate,
-            warning,
+            value_with_failures,
+            failed_periods,
             shows_value: counts || result.passes || (has_begun && !is_final && !is_of_vus),
         }
     }
@@ -362,8 +395,12 @@ impl<'r> Evaluator<'r> {
     fn assess(&self, threshold: &Threshold, times: Times<'_>, round: &Round<'_>) -> Assessment {
         let names = &round.names;
         if let Some(FinalEvaluation { metrics, .. }) = round.end {
-            let evidence =
-                Evidence { plan: self.plan, totals: &metrics.totals, sent: &metrics.sent };
+            let evidence = Evidence {
+                plan: self.plan,
+                totals: &metrics.totals,
+                sent: &metrics.sent,
+                generator_delay: metrics.generator_delay,
+            };
             return self.with_scopes(threshold, names, times, metrics, |scopes| {
                 evidence.assess(threshold, scopes, times.run)
             });
@@ -373,7 +410,7 @@ impl<'r> Evaluator<'r> {
             .reader
             .failure_with_pending(threshold, self.plan, names, times)
             .unwrap_or_else(|| self.reader.evaluate_threshold(threshold, self.plan, names, times));
-        Assessment { result, doubt: None, warning: None }
+        Assessment::new(result, None)
     }
 
     /// A copy of a threshold that is restricted to the time after the warm-up; `None` if the
@@ -389,7 +426,7 @@ impl<'r> Evaluator<'r> {
         // At the end, a threshold whose requests belong to the warm-up, such as one on a login, is
         // evaluated over the whole job.
         let coverage_of = |threshold: &Threshold| {
-            let times = self.times(threshold, &round.clock, round.elapsed);
+            let times = self.times(threshold, round);
             self.with_scopes(threshold, &round.names, times, end.metrics, |scopes| {
                 Coverage::of(threshold, self.plan, scopes, times.run)
             })
@@ -420,23 +457,6 @@ impl<'r> Evaluator<'r> {
         }
         let stats = due.iter().map(|(name, stats)| (*name, stats));
         read(&self.reader.scopes(threshold, stats, times, true))
-    }
-
-    /// The failed requests of a job that no threshold selects.
-    pub(crate) fn unjudged_failures(
-        &self,
-        names: &[&str],
-        clock: &Clock,
-        metrics: &FinalMetrics,
-    ) -> UnjudgedFailures {
-        let mut failures = UnjudgedFailures::of(&metrics.totals);
-        for threshold in &self.plan.thresholds {
-            let times = self.times(threshold, clock, Duration::ZERO);
-            self.with_scopes(threshold, names, times, metrics, |scopes| {
-                failures.remove_covered_by(threshold, self.plan, scopes);
-            });
-        }
-        failures
     }
 
     /// The reports of each workflow other than setup and cleanup, from the datacenters with a share
@@ -485,15 +505,16 @@ impl<'r> Evaluator<'r> {
         !have_all_begun && value.is_none_or(is_short)
     }
 
-    fn times<'c>(&self, threshold: &Threshold, clock: &'c Clock, elapsed: Duration) -> Times<'c> {
+    fn times<'c>(&self, threshold: &Threshold, round: &'c Round<'_>) -> Times<'c> {
+        let clock = &round.clock;
         let run = match threshold.during {
             Some((from, to)) => clock.end_of_rates(from).min(to).saturating_sub(from),
             None => self.time_after(threshold, clock, Duration::ZERO),
         };
 
         Times {
-            elapsed,
-            load_end: None,
+            elapsed: round.elapsed,
+            load_end: round.load_end,
             run,
             during: threshold.during.map(|range| clock.in_job(range)),
             left_out: self.left_out_of(threshold, clock),
@@ -519,7 +540,13 @@ impl<'r> Evaluator<'r> {
     /// The setup and the teardown, if a threshold must not count them.
     fn left_out_of<'c>(&self, threshold: &Threshold, clock: &'c Clock) -> Option<&'c Lifecycle> {
         let lifecycle = &clock.lifecycle;
-        if lifecycle.is_empty() || !is_rate_of_load(threshold) {
+        let counts_iterations =
+            [BuiltIn::Iterations.definition().name, FlowMetric::IterationDuration.name()]
+                .contains(&threshold.metric.as_str());
+        let skips_preparation = counts_iterations
+            && threshold.filter.workflow.is_empty()
+            && self.plan.names().has_preparation();
+        if lifecycle.is_empty() || !(is_rate_of_load(threshold) || skips_preparation) {
             return None;
         }
 

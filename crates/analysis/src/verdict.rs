@@ -1,72 +1,60 @@
 //! The verdict of a job. A client may add its own part later, and outputs just display it.
 //!
-//! First, `evidence` evaluates each threshold. It asks `load` whether the threshold's scope got its
-//! planned load, `worst_case` whether requests of unknown outcome could change the result, and
-//! `estimate` whether the requests that waiting VUs did not send would have changed it.
-//! Then [`verdict`] combines the thresholds with the planned and actual load of the whole job.
+//! A run passes if its thresholds do, and none of four questions gives an [`Objection`]:
+//!
+//! 1. Was the work done? `work` looks for missing load, and for a test that sent nothing.
+//! 2. Did it succeed? `success` limits failed requests, checks, and iterations.
+//! 3. Was the application still there at the end? `ending` looks for an outage that lasted.
+//! 4. Could what is not known change the answer? `evidence` asks that for each threshold, with the
+//!    help of `load`, `worst_case`, and `estimate`.
+//!
+//! The limits of the second and third question are defaults. An `allowance` is a threshold that
+//! replaces one.
 
+pub(crate) mod allowance;
 pub(crate) mod assessment;
+mod ending;
 pub(crate) mod estimate;
 pub(crate) mod evidence;
-pub(crate) mod failures;
 pub(crate) mod load;
+mod success;
+mod successes_alone;
 #[cfg(test)]
 mod tests;
-pub(crate) mod tool_rules;
+pub(crate) mod work;
 mod worst_case;
 
-use hyperscale_metrics::LoadCause;
-use hyperscale_model::{EndStatus, FailureCause, Verdict};
-use hyperscale_plan::{MAX_MISSING_DEFAULT, Plan};
-use hyperscale_results::{AccountView, DatacenterSkew, ThresholdView, percent, share};
+use std::collections::BTreeSet;
 
-/// The verdict, with its reason if it is inconclusive.
-///
-/// A job has failed if a threshold has failed. Otherwise, it is inconclusive if a threshold is, or
-/// if more than the fraction `max_missing` of a workflow:
-///
-/// - was not sent,
-/// - did not run in all datacenters at the same time, or
-/// - was ended by one of Hyperscale's own limits.
+use hyperscale_metrics::{SparseHistogram, Stats, StepIndex};
+use hyperscale_model::{Abort, EndStatus, FailureCause, Verdict, WorkflowIndex};
+use hyperscale_plan::{MAX_MISSING_DEFAULT, Plan, Workflow};
+use hyperscale_record::{DirectionEnd, RunRecord};
+use hyperscale_results::{
+    AccountView, DatacenterSkew, ErrorSummary, GapView, Objection, SeriesPoint, ThresholdView,
+    describe_end, is_about_failures,
+};
+use hyperscale_wording::objection_text;
+
+use self::allowance::Allowance;
+
+/// The verdict, with its reason if it is inconclusive. A failure outweighs any doubt.
 #[must_use]
 pub fn verdict(
     thresholds: &[ThresholdView],
-    accounts: &[AccountView],
-    skew: Option<&DatacenterSkew>,
-    max_missing: f64,
+    objections: &[Objection],
 ) -> (Verdict, Option<String>) {
-    if thresholds.iter().any(ThresholdView::has_failed) {
+    if thresholds.iter().any(ThresholdView::has_failed)
+        || objections.iter().any(Objection::is_failure)
+    {
         return (Verdict::Failed, None);
     }
 
-    if let Some(problem) = worst_load_problem(accounts, skew)
-        && exceeds(problem.fraction, max_missing)
-    {
-        return (Verdict::Inconclusive, Some(problem.reason));
+    match objections.first().cloned().or_else(|| inconclusive_threshold(thresholds)) {
+        Some(doubt) => (Verdict::Inconclusive, Some(objection_text(&doubt))),
+        None if thresholds.is_empty() => (Verdict::NotEvaluated, None),
+        None => (Verdict::Passed, None),
     }
-
-    for threshold in thresholds {
-        if let Some(why) = &threshold.not_judged {
-            let reason = format!("`{}` is inconclusive: {why}", threshold.label());
-            return (Verdict::Inconclusive, Some(reason));
-        }
-    }
-
-    // An implicit threshold can fail a test, but only the user's own can make it pass.
-    let has_own = thresholds.iter().any(|threshold| !threshold.is_implicit);
-    (if has_own { Verdict::Passed } else { Verdict::NotEvaluated }, None)
-}
-
-/// Returns why a test that has met its thresholds is inconclusive, if Hyperscale had to stop it,
-/// for example for lack of gates.
-///
-/// A late stop may lose less load than `max_missing` allows. The job has failed all the same, and
-/// no step or script has asked for that.
-pub(crate) fn forced_stop_reason(status: &EndStatus, verdict: Verdict) -> Option<String> {
-    let EndStatus::Failed { cause: FailureCause::Test { message, abort: None } } = status else {
-        return None;
-    };
-    (verdict == Verdict::Passed).then(|| format!("the test ended early: {message}"))
 }
 
 /// Maximum share of a test's load that may be missing.
@@ -80,92 +68,128 @@ fn exceeds(share: f64, limit: f64) -> bool {
     share > limit + 1e-9
 }
 
-/// A way in which a workflow did not run as planned.
-struct LoadProblem {
-    /// The affected fraction of the workflow, from 0 to 1.
-    fraction: f64,
-    reason: String,
+/// What the questions are asked about.
+pub(crate) struct EndedRun<'a> {
+    pub(crate) record: &'a RunRecord<'a>,
+    pub(crate) plan: &'a Plan,
+    pub(crate) status: &'a EndStatus,
+    /// The plan's thresholds, in its order.
+    pub(crate) thresholds: &'a [ThresholdView],
+    pub(crate) accounts: &'a [AccountView],
+    pub(crate) gaps: &'a [GapView],
+    pub(crate) skew: Option<&'a DatacenterSkew>,
+    /// The workflows whose last metrics were lost.
+    pub(crate) unreported: &'a BTreeSet<WorkflowIndex>,
+    /// The metrics of the whole job.
+    pub(crate) totals: &'a Stats<SparseHistogram>,
+    /// The same without the warm-up.
+    pub(crate) measured: &'a Stats<SparseHistogram>,
+    pub(crate) allowances: &'a [Allowance<'a>],
+    /// The job's series, with each request counted at the time at which it was due.
+    pub(crate) by_due: &'a [SeriesPoint],
+    /// The job time at which the load started.
+    pub(crate) load_started_ms: u64,
 }
 
-fn worst_load_problem(
-    accounts: &[AccountView],
-    skew: Option<&DatacenterSkew>,
-) -> Option<LoadProblem> {
-    let mut problems = Vec::new();
-    for account in accounts {
-        // A reason names its workflow only if the test has several.
-        let of_workflow = match accounts {
-            [_] => String::new(),
-            _ => format!(" of {}", account.workflow),
-        };
-        problems.extend(missing_load(account, &of_workflow));
-        problems.extend(limited_iterations(account, &of_workflow));
-        problems.extend(stuck_in_setup(account, &of_workflow));
+impl EndedRun<'_> {
+    /// Why the run does not pass, apart from failed thresholds. The most basic reason comes first.
+    pub(crate) fn objections(&self) -> Vec<Objection> {
+        let has_ended_as_planned = self.has_ended_as_planned();
+        let has_default_limits =
+            has_ended_as_planned && !self.plan.policies.fails_only_by_thresholds;
+        // `max_missing: 100%` accepts whatever was measured.
+        let doubts_the_end = has_default_limits && max_missing(self.plan) < 1.0;
+
+        let mut objections = Vec::new();
+        if self.record.commands.direction_end() == Some(DirectionEnd::Lost) {
+            objections.push(Objection::DirectorLost { description: DirectionEnd::Lost.in_words() });
+        }
+        objections.extend(self.missing_load());
+        objections.extend(inconclusive_threshold(self.thresholds));
+        objections.extend(self.short_ramp());
+        if has_ended_as_planned {
+            objections.extend(self.absent_requests());
+        }
+        objections.extend(self.lost_rows());
+        objections.extend(self.repeated_data());
+
+        // These usually describe the same trouble, so one of them is enough.
+        let is_explained =
+            objections.iter().any(Objection::is_failure) || self.has_too_many_errors();
+        if has_default_limits && !is_explained {
+            objections.extend(self.final_outage().or_else(|| self.failures()));
+        }
+        if doubts_the_end {
+            objections.extend(
+                self.unanswered_requests()
+                    .or_else(|| self.final_silence())
+                    .or_else(|| self.unreached_step()),
+            );
+        }
+
+        if verdict(self.thresholds, &objections).0 == Verdict::Passed {
+            objections.extend(self.early_end());
+        }
+        objections
     }
-    if let Some(skew) = skew {
-        problems.push(LoadProblem { fraction: skew.share, reason: skew.to_string() });
+
+    /// Whether the load has run to its end. A test without a duration ends with a stop.
+    fn has_ended_as_planned(&self) -> bool {
+        let is_stopped =
+            matches!(self.status, EndStatus::Cancelled { .. }) || self.is_stopped_by_script();
+        *self.status == EndStatus::Completed
+            || (self.plan.policies.runs_until_stopped && is_stopped)
     }
 
-    problems.into_iter().max_by(|a, b| a.fraction.total_cmp(&b.fraction))
+    const fn is_stopped_by_script(&self) -> bool {
+        matches!(
+            self.status,
+            EndStatus::Failed { cause: FailureCause::Test { abort: Some(Abort::Script), .. } }
+        )
+    }
+
+    /// A stop may lose little load, or none that counts, but the rest of the test is unknown. If a
+    /// script has ended the test on purpose, `max_missing` decides.
+    fn early_end(&self) -> Option<Objection> {
+        let cause = describe_end(self.status)?;
+        (!self.has_ended_as_planned() && !self.is_stopped_by_script())
+            .then_some(Objection::EndedEarly { cause })
+    }
+
+    /// Whether one of the test's own limits on errors has failed.
+    fn has_too_many_errors(&self) -> bool {
+        let mut thresholds = self.plan.thresholds.iter().zip(self.thresholds);
+        thresholds.any(|(threshold, view)| view.has_failed() && is_about_failures(threshold))
+    }
+
+    fn workflow_of(&self, step: StepIndex) -> Option<&Workflow> {
+        self.plan.workflow(self.plan.steps.get(step.get())?.workflow)
+    }
+
+    /// Whether a step neither prepares the load nor cleans up after it.
+    fn is_load(&self, step: StepIndex) -> bool {
+        let is_of_script = self.plan.policies.once_is_lifecycle;
+        let is_lifecycle =
+            is_of_script && self.workflow_of(step).is_some_and(Workflow::is_lifecycle);
+        !is_lifecycle && !self.plan.names().is_preparation(step)
+    }
+
+    /// The most frequent cause of a step's failed requests, or of all.
+    fn main_cause(&self, step: Option<&str>) -> Option<String> {
+        let mut totals = Stats::default();
+        totals.merge(self.totals);
+
+        let errors = ErrorSummary::live(self.plan, &totals, self.record.statistics.errors.table());
+        let error = errors.into_iter().find(|error| step.is_none_or(|step| error.step == step))?;
+        Some(error.cause).filter(|cause| !cause.is_empty())
+    }
 }
 
-/// The missing load that counts against `max_missing`, if there is any.
-fn missing_load(account: &AccountView, of_workflow: &str) -> Option<LoadProblem> {
-    let losses = || account.causes.iter().filter(|missing| missing.counts);
-    // The causes are sorted by amount, the largest first.
-    let main_cause = &losses().next()?.text;
-    let lost: f64 = losses().map(|missing| missing.amount).sum();
-
-    // Load that was skipped on purpose is left out, or it would make real losses look smaller.
-    let skipped = account.causes.iter().filter(|missing| missing.cause.is_intended());
-    let expected = account.planned - skipped.map(|missing| missing.amount).sum::<f64>();
-
-    let percentage = percent(lost, expected);
-    let connective = if losses().count() > 1 { ", mainly because" } else { ":" };
-    Some(LoadProblem {
-        fraction: lost / expected,
-        reason: format!(
-            "{percentage} of the load{of_workflow} is missing{connective} {main_cause}"
-        ),
-    })
-}
-
-/// Detects VUs that spent their whole time in their setup. Setup time counts as load that was done,
-/// so [`missing_load`] does not necessarily notice them.
-fn stuck_in_setup(account: &AccountView, of_workflow: &str) -> Option<LoadProblem> {
-    let unfinished_setup: f64 = account
-        .causes
-        .iter()
-        .filter(|missing| missing.cause == LoadCause::SetupUnfinished)
-        .map(|missing| missing.amount)
-        .sum();
-    let spent_in_setup = account.done + unfinished_setup;
-    let otherwise_missing = account.missing - unfinished_setup;
-
-    // The setup is to blame only if nothing else, such as a stop, kept the VUs from running.
-    let is_stuck = account.iterations == 0
-        && account.has_setup
-        && otherwise_missing < spent_in_setup / 10.0
-        && account.causes.iter().all(|missing| missing.counts);
-    is_stuck.then(|| LoadProblem {
-        fraction: 1.0,
-        reason: format!(
-            "no iteration{of_workflow} started: `each_vu.setup` took the whole duration"
-        ),
-    })
-}
-
-/// The iterations that reached one of Hyperscale's own limits, if any did.
-#[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
-fn limited_iterations(account: &AccountView, of_workflow: &str) -> Option<LoadProblem> {
-    let main_limit = &account.limits.iter().max_by_key(|limit| limit.iterations)?.text;
-    let limited: u64 = account.limits.iter().map(|limit| limit.iterations).sum();
-
-    let percentage = share(limited, account.iterations);
-    Some(LoadProblem {
-        fraction: limited as f64 / account.iterations as f64,
-        reason: format!(
-            "{percentage} of the iterations{of_workflow} reached a resource limit: {main_limit}"
-        ),
+fn inconclusive_threshold(thresholds: &[ThresholdView]) -> Option<Objection> {
+    thresholds.iter().find_map(|threshold| {
+        Some(Objection::Threshold {
+            reason: threshold.not_judged.clone()?,
+            label: threshold.label(),
+        })
     })
 }

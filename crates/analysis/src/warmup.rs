@@ -82,7 +82,7 @@ pub(crate) fn after_warmup_of_period(
     let mut after_warmup = AfterWarmup {
         warmup_ms: millis(plan.run.warmup),
         during_ms: (start_ms, end_ms),
-        totals: totals_of(stats),
+        totals: totals_of(plan, stats),
         steps: steps_of(plan, stats, |_| after.length()),
         checks: checks_of(plan, stats),
         errors: Vec::new(),

@@ -7,8 +7,7 @@
 pub(crate) mod command;
 
 use hyperscale_locust::{
-    EXIT_CODE_OF_FAILURES, FirstProcess, Invocation, LiveControl, Locustfile, Pace, PlanOptions,
-    RunSettings,
+    FirstProcess, Invocation, LiveControl, Locustfile, Pace, PlanOptions, RunSettings,
 };
 use hyperscale_plan::{OwnVerdict, Plan, units};
 use hyperscale_runner::Test;
@@ -49,9 +48,7 @@ pub(crate) fn load_locustfile(
     }
 
     let thresholds = args.added_thresholds();
-    let has_thresholds =
-        !thresholds.is_empty() || sets.iter().any(|set| set.starts_with("thresholds"));
-    first.configure(&run_settings(args, pace, has_thresholds, sets)?)?;
+    first.configure(&run_settings(args, pace, sets)?)?;
     let (file, description) = Locustfile::next_run(first)?;
     compile(file, description, pace, &thresholds, sets, &args.script.behavior.not_secret)
 }
@@ -120,18 +117,9 @@ fn locust_arguments(source: &str, args: &LoadArgs) -> Vec<String> {
 }
 
 /// Returns the settings that tell the Python process how the test will run.
-fn run_settings(
-    args: &LoadArgs,
-    pace: Pace,
-    has_thresholds: bool,
-    sets: &[String],
-) -> Result<RunSettings, Failure> {
+fn run_settings(args: &LoadArgs, pace: Pace, sets: &[String]) -> Result<RunSettings, Failure> {
     let duration =
         args.duration.as_deref().map(units::duration).transpose().map_err(Failure::invalid)?;
-
-    // Without thresholds, failed requests fail the test, as they do in Locust.
-    let allows_failures =
-        has_thresholds || matches!(args.usage, LocustfileMode::Debug | LocustfileMode::Search);
 
     let is_detached = args.usage == LocustfileMode::Detached;
     let live_control = if is_detached { LiveControl::Unavailable } else { args.live_control };
@@ -139,7 +127,6 @@ fn run_settings(
     Ok(RunSettings {
         processes: args.script.behavior.is_local.then(|| args.cores.unwrap_or_else(all_cores)),
         may_use_one_process: args.cores.is_none() && args.usage != LocustfileMode::Search,
-        exit_code_of_failures: if allows_failures { 0 } else { EXIT_CODE_OF_FAILURES },
         has_coordinator: !is_detached,
         has_two_builds: !args.against.is_empty(),
         lists_files: args.usage == LocustfileMode::Plan,

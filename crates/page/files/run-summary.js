@@ -18,7 +18,7 @@ import { ErrorsSection } from "./run-errors.js";
  * The parts of `ReportView` (in the crate `report`) that follow the headline.
  * @typedef {{ tested: Item[], scope: string | null, key_metrics: Item[], totals: Item[], thresholds: ThresholdRow[], steps: Table,
  *   errors: Table, iteration_errors: Table, checks: Table, datacenters: Table, workers: Table, metrics: string[],
- *   warnings: string[], findings: string[], notes: string[], limit?: Limit | null, stages?: Table, statements?: Table,
+ *   warnings: string[], findings: string[], notes: string[], limit?: Limit | null, preparation?: Table, stages?: Table, statements?: Table,
  *   more_findings?: string[] }} Report
  */
 /**
@@ -57,6 +57,7 @@ export class RunSummary {
   constructor(run) {
     this.run = run;
     this.steps = new DataTable("steps", selectableRows(run, "step"));
+    this.preparation = new DataTable("preparation", selectableRows(run, "step"));
     this.stages = new DataTable("stages");
     this.statements = new DataTable("statements");
     this.errors = new ErrorsSection(run);
@@ -80,6 +81,7 @@ export class RunSummary {
     drawShortList("more-findings", sentenceItems(report.more_findings ?? []));
 
     this.steps.update(report.steps);
+    if (report.preparation) this.preparation.update(report.preparation);
     if (report.stages) this.stages.update(report.stages);
     if (report.statements) this.statements.update(report.statements);
     this.errors.update();

@@ -1,5 +1,6 @@
 //! Puts typed conclusions into English.
 //!
+//! - [`objection_text`] words the reason for a verdict.
 //! - [`finding`] words a [`Claim`](hyperscale_results::Claim).
 //! - [`comparison_reason`] and [`comparison_text`] word a comparison of two runs.
 //! - [`search_text`] and [`trial_text`] word a capacity search.
@@ -15,6 +16,7 @@
 mod capacity;
 mod claims;
 mod comparison;
+mod verdict;
 
 pub use crate::capacity::{bottleneck_text, exact_rate, search_text, trial_text, users_text};
 pub use crate::claims::{finding, load_text};
@@ -22,3 +24,4 @@ pub use crate::comparison::{
     ComparisonReason, change_text, comparison_reason, comparison_text, mismatch_reason,
     outcome_word, tolerance_text,
 };
+pub use crate::verdict::objection_text;

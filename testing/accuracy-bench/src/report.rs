@@ -47,6 +47,7 @@ pub(crate) fn plan(target: &Target, (from, to): (f64, f64), seconds: f64) -> Pla
         is_directed: false,
     };
     let step = |index: usize| StepName {
+        is_preparation: false,
         workflow: WorkflowIndex(target.steps[index].workflow as u16),
         name: target.step_name(index),
         tags: Default::default(),

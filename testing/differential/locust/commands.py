@@ -263,6 +263,18 @@ def master_and_workers(trial: Trial, played_by_locust: tuple[str, ...] = ()) -> 
     late.expect_jobs([10])
 
 
+def lost_worker(trial: Trial) -> None:
+    load = ("-u", "2", "-r", "100", "--run-name", "shared", "--host", trial.target.url, "--run-time", "10s")
+    master = trial.start("master", "--master", "--headless", "--expect-workers", "2", *load, *trial.master_flags)
+    victim, _ = (trial.start(name, "--worker", *trial.master_flags, is_locust=True) for name in ("victim", "other"))
+    until("both workers send requests", lambda: len({it.process for it in trial.visits()}) == 2, LIMIT_SECONDS)
+
+    victim.process.kill()
+
+    code = master.process.wait(LIMIT_SECONDS).code
+    assert code == (115 if trial.tool.hyperscale else 0), f"the master exited with {code}:\n{master.output()}"
+
+
 CASES: dict[str, Callable[[Trial], None]] = {
     "browser": web_ui_in_browser,
     "web": web_ui_over_http,
@@ -274,6 +286,7 @@ CASES: dict[str, Callable[[Trial], None]] = {
     "workers": master_and_workers,
     "locust-worker": partial(master_and_workers, played_by_locust=("late-worker",)),
     "locust-master": partial(master_and_workers, played_by_locust=("master",)),
+    "lost-worker": lost_worker,
 }
 
 

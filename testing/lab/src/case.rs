@@ -61,6 +61,8 @@ pub enum Language {
 pub enum Subject {
     /// The verdict and each threshold. The job must not be paused.
     Verdict,
+    /// The verdict, by its default limits. Requests must end quickly, and must not be retried.
+    Defaults,
     /// Load that is lost in stalls and refused logins. Faults must be harmless or severe.
     Waits,
     /// The verdict, by what users would have seen. Faults must not depend on the load.

@@ -1,6 +1,7 @@
 //! Draws cases from seeds. A change to a family changes the case of each of its seeds.
 
 mod comparisons;
+mod defaults;
 mod errors;
 mod failovers;
 mod incidents;
@@ -18,6 +19,8 @@ use crate::dice::Dice;
 pub enum Family {
     /// Every shape of load and kind of threshold, against a target that hangs, resets, or fails.
     Thresholds,
+    /// Bad runs whose thresholds pass, and healthy ones that look bad.
+    Defaults,
     /// Logins, tokens, retries, long polls, and warm-ups, with faults that cost load.
     Journeys,
     /// Looping VUs against faults of any length, period, and depth.
@@ -40,8 +43,9 @@ pub enum Family {
 
 impl Family {
     /// The families of virtual runs. The stamps of a chat use the wall clock, which is never paused.
-    pub const VIRTUAL: [Self; 8] = [
+    pub const VIRTUAL: [Self; 9] = [
         Self::Thresholds,
+        Self::Defaults,
         Self::Journeys,
         Self::Probes,
         Self::Errors,
@@ -61,7 +65,9 @@ impl Family {
     #[must_use]
     pub fn supports(self, language: Language) -> bool {
         let needs_yaml = [Self::Thresholds, Self::Timelines, Self::Comparisons, Self::Chats];
-        language == Language::Yaml || !needs_yaml.contains(&self)
+        // A locustfile has no load of its own for each workflow.
+        let needs_workflows = self == Self::Defaults && language == Language::Locust;
+        language == Language::Yaml || !(needs_yaml.contains(&self) || needs_workflows)
     }
 
     /// The case of a seed, in a language that the family [supports](Self::supports).
@@ -70,6 +76,7 @@ impl Family {
         let dice = &mut Dice::new(&self.name(), seed);
         let case = match self {
             Self::Thresholds => thresholds::draw(dice),
+            Self::Defaults => defaults::draw(dice),
             Self::Journeys => journeys::draw(dice, language),
             Self::Probes => probes::draw(dice),
             Self::Errors => errors::draw(dice, language),

@@ -6,6 +6,7 @@
 
 mod account;
 mod comparison;
+mod defaults;
 mod errors;
 mod failover;
 mod findings;
@@ -61,6 +62,7 @@ pub fn review(case: &Case, observation: &Observation) -> Review {
     for subject in &case.subjects {
         let check = match subject {
             Subject::Verdict => verdict::check,
+            Subject::Defaults => defaults::check,
             Subject::Waits => verdict::check_stall,
             Subject::Probe => probe::check,
             Subject::Errors => errors::check,

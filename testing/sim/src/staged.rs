@@ -32,6 +32,7 @@ pub(crate) fn test(number: usize, submit_at: u64, load: Load) -> Test {
     let plan = Plan {
         workflows: vec![plain_workflow("w".to_owned(), load)],
         steps: vec![StepName {
+            is_preparation: false,
             workflow: WorkflowIndex(0),
             name: "w/s".to_owned(),
             tags: Default::default(),

@@ -41,7 +41,12 @@ pub fn plan(workflows: Vec<Workflow>) -> Plan {
         protocols: BTreeMap::new(),
         data: Vec::new(),
         workflows,
-        steps: vec![StepName { workflow: Default::default(), name, tags: Default::default() }],
+        steps: vec![StepName {
+            workflow: Default::default(),
+            name,
+            tags: Default::default(),
+            is_preparation: false,
+        }],
         checks: Vec::new(),
         metrics: Vec::new(),
         scripts: Vec::new(),

@@ -208,7 +208,7 @@ fn a_search_without_two_bounds_says_why() {
         (
             Queue { generator: 45.0, ..queue() }.search(0.3, 500.0, 900.0),
             Inconclusive,
-            "The capacity is at least 40/s; at 48/s the generator is",
+            "The capacity is at least 80/s; at 94/s the generator is",
         ),
         (
             Queue { damage: 10.0, ..queue() }.search(0.3, 500.0, 900.0),

@@ -27,9 +27,11 @@ use hyperscale_plan::{
     Load, Order, Plan, Search, SearchState, Threshold, Trial, TrialKind, TrialOutcome,
 };
 use hyperscale_results::{
-    Claim, JobResult, Latency, PeriodStats, RunStatus, Summary, ThresholdView, iteration_seconds,
-    mean_iteration_seconds, metric_label, millis, share, us,
+    Claim, FailureSubject, Failures, JobResult, Latency, Objection, PeriodStats, RunStatus,
+    Summary, ThresholdView, iteration_seconds, mean_iteration_seconds, metric_label, millis, share,
+    us,
 };
+use hyperscale_wording::objection_text;
 
 use super::backlog::Backlog;
 use super::diagnosis::FailedTrial;
@@ -197,9 +199,21 @@ impl Evaluation<'_> {
             };
         }
 
-        // The target can be blamed only if the generator and the cluster did their part.
+        // An iteration that throws frees its VU at once, so such a trial only seems to have its load.
+        if let Some(reason) = self.broken_iterations() {
+            return with_outcome(trial, TrialOutcome::Disturbed, reason);
+        }
+
+        let failure = self.symptoms.failure().or_else(|| self.repeated_stop(&trial));
+        let failure = failure.or_else(|| self.dependence_on_left_out_step(&trial));
+
+        // The target can be blamed only if the generator and the cluster did their part. A delay of the
+        // generator cannot make a trial pass, as long as the load is sent.
         let summary = &self.result.summary;
-        if let Some(why) = self.under_load.generator_limit().or_else(|| unsent_reason(summary)) {
+        let has_lost_load =
+            failure.is_some() || self.has_dropped_iterations(&trial) || self.was_stopped();
+        let limit = self.under_load.generator_limit().filter(|_| has_lost_load);
+        if let Some(why) = limit.or_else(|| unsent_reason(summary)) {
             let reason = format!("the generator is the limit, because {why}; add workers");
             return with_outcome(trial, TrialOutcome::Generator, reason);
         }
@@ -207,11 +221,26 @@ impl Evaluation<'_> {
             return with_outcome(trial, TrialOutcome::Disturbed, reason);
         }
 
-        let failure = self.symptoms.failure().or_else(|| self.repeated_stop(&trial));
-        match failure.or_else(|| self.dependence_on_left_out_step(&trial)) {
+        match failure {
             Some(failure) => self.decide_failure(trial, failure),
             None => self.decide_pass(trial),
         }
+    }
+
+    /// The reason, if too many iterations have failed although the target has met its thresholds.
+    fn broken_iterations(&self) -> Option<String> {
+        let objection = self.result.summary.objections.iter().find(|objection| {
+            matches!(
+                objection,
+                Objection::Failures(Failures { subject: FailureSubject::Iterations, .. })
+            )
+        })?;
+        self.symptoms.failed_threshold.is_none().then(|| objection_text(objection))
+    }
+
+    fn has_dropped_iterations(&self, trial: &Trial) -> bool {
+        let planned = trial.order.rate * trial.order.measured_s;
+        dropped_reason(&self.result.plan, &self.under_load, planned).is_some()
     }
 
     /// Decides whether a failure counts, or the rate should be tried again.
@@ -417,11 +446,15 @@ fn thresholds_after_warmup(result: &JobResult, measured: &PeriodStats<'_>) -> Ve
         // A trial has its own, stricter rules for missing load and unanswered requests.
         if view.not_judged.take().is_some() {
             // Failed scrapes leave a threshold on servers without a usable value.
-            view.value = view.value.filter(|_| !threshold.is_about_servers());
+            view.value =
+                view.value.filter(|_| !threshold.is_about_servers() && !view.is_value_assumed);
             view.passed = view.value.is_some();
         }
 
-        if let Some(evaluated) = measured.evaluate(result, threshold) {
+        // Only the whole job is evaluated without its failed requests.
+        if let Some(evaluated) =
+            measured.evaluate(result, threshold).filter(|_| view.value_with_failures.is_none())
+        {
             view.passed = evaluated.passes;
             view.value = evaluated.value;
             let since = view.broken_since_ms.unwrap_or(0).max(measured.start_ms());

@@ -30,6 +30,9 @@ const OLD_BUILD: &str = "the old build";
 /// The old build was down for a while if more than this percentage of its requests had no connection.
 const DISCONNECTED_PERCENT_MAX: u64 = 5;
 
+/// A lag of this fraction of the latency makes a slowdown of 10 % look like one of 9 %.
+const LAG_FRACTION_MAX: f64 = 0.1;
+
 /// Compares the builds of a run, if it has two, and lets that count in its verdict. `by_due` is the
 /// run's series with each request counted at the time at which it was due.
 pub(crate) fn compare_builds(result: &mut JobResult, by_due: &[SeriesPoint]) {
@@ -122,7 +125,7 @@ fn summary_of(new: &Summary, plan: &Plan, stats: &Stats<Histogram>) -> Summary {
         test: Some(EffectiveTest::of(new.job, plan, &stats.origins)),
         verdict: Verdict::NotEvaluated,
         never_ran: never_ran(plan, stats),
-        totals: totals_of(stats),
+        totals: totals_of(plan, stats),
         lag_us: Latency::of(&stats.lag),
         steps: steps_of(plan, stats, |_| duration),
         checks: checks_of(plan, stats),
@@ -215,6 +218,12 @@ fn mixed_up_servers(old: &Summary, new: &Summary, named: &[String]) -> Option<St
     ))
 }
 
+/// Whether the generator's delays could change the comparison. They hit both builds alike, so they can
+/// only pull the ratio of their medians toward 1. Looping VUs have no lag by which to tell.
+fn is_diluted_by_lag(summary: &Summary) -> bool {
+    summary.lag_us.count == 0 || summary.lag_us.p50 > summary.latency_us.p50 * LAG_FRACTION_MAX
+}
+
 /// The reason why the run allows no conclusion, even if a metric got worse.
 fn flaw(old: &OldBuild, new: &Summary, changes: &[Change]) -> Option<String> {
     let of_new_build = match Flaw::of(new) {
@@ -227,6 +236,9 @@ fn flaw(old: &OldBuild, new: &Summary, changes: &[Change]) -> Option<String> {
         Some(flaw @ (Flaw::OnlyFailures | Flaw::Unanswered)) => {
             Some(flaw.in_words("the new build"))
         }
+        Some(Flaw::Limited) if !is_diluted_by_lag(new) => Flaw::of_requests(&new.totals)
+            .filter(|_| !changes.iter().any(Change::is_regression))
+            .map(|flaw| flaw.in_words("the new build")),
         Some(flaw) => return Some(flaw.in_words("the run")),
         None => None,
     };

@@ -1,30 +1,28 @@
 //! Puts the verdict, the summary, and the time series of a run together.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_metrics::{Histogram, SparseHistogram, Stats};
 use hyperscale_model::{EndStatus, PartIndex, RELEASE, Verdict};
 use hyperscale_plan::{IdleCause, Plan, Split};
-use hyperscale_record::{DirectionEnd, RunEnd, RunRecord};
+use hyperscale_record::{RunEnd, RunRecord};
 use hyperscale_results::{
     AccountView, Charts, DatacenterSkew, EventRecord, GapView, GeneratorView, IdleView, JobResult,
-    MeasuredJob, RESULT_FORMAT, SeriesPoint, Summary, ThresholdView, millis, unreached_peak,
+    MeasuredJob, Objection, RESULT_FORMAT, SeriesPoint, Summary, ThresholdView, millis,
 };
 
+use crate::collected::collect_warnings;
 use crate::conclude::{add_analysis, refine_after_warmup};
 use crate::datacenters::{datacenter_rows, describe_lost_datacenter, placement_warnings};
 use crate::final_metrics::FinalMetrics;
 use crate::generator::{GeneratorFacts, generator_health};
 use crate::python::timed_in_python;
 use crate::rows::rows_views;
-use crate::rules::cause_of_lost_metrics;
-use crate::rules::iteration_counters::collect_warnings;
-use crate::saturation::GeneratorSaturation;
-use crate::thresholds::is_interrupted;
 use crate::timeline::{Clock, StageInput, separate_lifecycle, stages};
-use crate::verdict::failures::UnjudgedFailures;
-use crate::verdict::{forced_stop_reason, max_missing, verdict};
+use crate::verdict::verdict;
+use crate::verdict::work::cause_of_lost_metrics;
 use crate::workers::{JobNames, summarize};
 
 /// The intermediate results from which a job's verdict and summary are built.
@@ -32,8 +30,8 @@ pub(super) struct FinishedRun<'a> {
     pub(super) record: &'a RunRecord<'a>,
     pub(super) plan: &'a Plan,
     pub(super) end: &'a RunEnd,
-    /// Set if the job was still running: why its metrics end early.
-    pub(super) cut_short: Option<String>,
+    /// False if the job ended before it could test anything.
+    pub(super) is_evaluated: bool,
     pub(super) accounts: Vec<AccountView>,
     pub(super) gaps: Vec<GapView>,
     pub(super) clock: Clock,
@@ -42,73 +40,47 @@ pub(super) struct FinishedRun<'a> {
     pub(super) workflow_starts: Vec<Option<Duration>>,
     /// The plan with the stages that a director has set, which are too many to list in reports.
     pub(super) analyzed_plan: Plan,
-    /// The plan's thresholds, followed by the built-in rules that have not passed.
+    /// The plan's thresholds, followed by a row for each objection that fails the run.
     pub(super) thresholds: Vec<ThresholdView>,
-    /// The failed requests that no threshold selects.
-    pub(super) unjudged: UnjudgedFailures,
+    pub(super) objections: Vec<Objection>,
     pub(super) events: Vec<EventRecord>,
     /// Whether load or metrics are missing.
     pub(super) is_partial: bool,
 }
 
 impl FinishedRun<'_> {
-    /// The verdict, with the reason if it is inconclusive.
-    fn final_verdict(&self) -> (Verdict, Option<String>) {
-        if self.cut_short.is_some() {
-            return (Verdict::Inconclusive, self.cut_short.clone());
-        }
-        let was_stopped_before_load = !self.clock.has_begun() && is_interrupted(&self.end.status);
-        if self.record.started.is_none() || was_stopped_before_load {
-            return (Verdict::NotEvaluated, None);
-        }
-
-        // With best effort, the test accepts that its datacenters do not run at the same time.
-        let skew = if self.plan.run.best_effort.is_some() { None } else { self.skew.as_ref() };
-        let max_missing = max_missing(self.plan);
-        match verdict(&self.thresholds, &self.accounts, skew, max_missing) {
-            (Verdict::Passed | Verdict::NotEvaluated | Verdict::Inconclusive, _)
-                if self.record.commands.direction_end() == Some(DirectionEnd::Lost) =>
-            {
-                (Verdict::Inconclusive, Some(DirectionEnd::Lost.in_words()))
-            }
-            (Verdict::Passed | Verdict::NotEvaluated, _)
-                if self.record.commands.vu_records().is_empty()
-                    && let Some(reason) = unreached_peak(self.plan, max_missing) =>
-            {
-                (Verdict::Inconclusive, Some(reason))
-            }
-            (verdict, _) if let Some(reason) = forced_stop_reason(&self.end.status, verdict) => {
-                (Verdict::Inconclusive, Some(reason))
-            }
-            decided => decided,
-        }
-    }
-
     fn generator(&self, totals: &Stats<Histogram>) -> GeneratorView {
         let statistics = &self.record.statistics;
-        let points = statistics.series().iter().map(|(_, length, point)| (length, point));
         generator_health(&GeneratorFacts {
             plan: self.plan,
             account: &self.accounts,
             stats: totals,
             duration: self.clock.duration(),
             busiest_core: statistics.busiest_core,
-            limited: GeneratorSaturation::of(points),
+            limited: self.metrics.saturation,
         })
     }
 
     fn summary(&self) -> Summary {
-        let Self { record, clock, metrics, unjudged, .. } = self;
-        let (verdict, inconclusive) = self.final_verdict();
+        let Self { record, clock, metrics, .. } = self;
+        let (verdict, inconclusive) = if self.is_evaluated {
+            verdict(&self.thresholds, &self.objections)
+        } else {
+            (Verdict::NotEvaluated, None)
+        };
         let parts: Vec<_> = metrics.parts.iter().map(to_dense).collect();
         let datacenters = datacenter_rows(record, |part| parts.get(usize::from(part.0)));
 
         let totals = to_dense(&metrics.totals);
+        let mut shown = Cow::Borrowed(&totals);
+        if self.plan.names().has_preparation() {
+            clock.lifecycle.remove_iterations(self.plan, None, shown.to_mut());
+        }
         let measured = MeasuredJob {
             job: record.job,
             plan: self.plan,
             status: &self.end.status,
-            stats: &totals,
+            stats: &shown,
             duration: clock.duration(),
             running: &clock.workflow_lengths(),
         };
@@ -116,6 +88,7 @@ impl FinishedRun<'_> {
         let mut summary = Summary {
             verdict,
             inconclusive,
+            objections: self.objections.clone(),
             thresholds: self.thresholds.clone(),
             account: self.accounts.clone(),
             partial: self.is_partial,
@@ -127,11 +100,6 @@ impl FinishedRun<'_> {
             load_started_ms: millis(clock.origin()),
             waited_ms: millis(clock.test.idle_time(IdleCause::Waiting)),
             paused_ms: millis(clock.test.idle_time(IdleCause::Paused)),
-            // These failures are only shown if they are a significant fraction of some workflow's
-            // requests.
-            unjudged_failures: unjudged
-                .are_many(self.plan, &metrics.totals)
-                .then(|| unjudged.count()),
             apart: self.skew.as_ref().map(ToString::to_string),
             ..Summary::of_metrics(measured)
         };
@@ -171,13 +139,9 @@ impl FinishedRun<'_> {
     }
 
     /// Combines the summary with the time series, the events, and the findings.
-    pub(super) fn result(&self, charts: Charts) -> JobResult {
+    pub(super) fn result(&self, by_due: &[SeriesPoint], charts: Charts) -> JobResult {
         let Self { record, clock, metrics, .. } = self;
         let statistics = &record.statistics;
-
-        // Findings and stages count each request at the time at which it was due, not at its end.
-        let by_due =
-            SeriesPoint::all(statistics.series(), |point| metrics.with_overdue(point.due()));
 
         let is_coarse = statistics.has_coarse_series();
         let mut result = JobResult {
@@ -216,7 +180,7 @@ impl FinishedRun<'_> {
         };
 
         let (plan, sent, by_end) = (self.plan, &metrics.sent, &result.series);
-        result.summary.stages = stages(StageInput { plan, clock, sent, by_end, by_due: &by_due });
+        result.summary.stages = stages(StageInput { plan, clock, sent, by_end, by_due });
 
         // Shared iterations that no worker has started count as dropped. No window has them, but
         // the series must add up to the totals.
@@ -232,16 +196,16 @@ impl FinishedRun<'_> {
 
         // The analysis reads the load from the plan.
         let stored_plan = std::mem::replace(&mut result.plan, self.analyzed_plan.clone());
-        add_analysis(&mut result, &by_due, &statistics.slowest, &statistics.scraped);
+        add_analysis(&mut result, by_due, &statistics.slowest, &statistics.scraped);
         result.plan = stored_plan;
         if is_coarse && result.summary.after_warmup.is_some() {
             let (from, to) = clock.in_job(clock.after_warmup());
             let exact = metrics.with_overdue(statistics.series().between(from, to));
-            refine_after_warmup(&mut result, &by_due, &exact);
+            refine_after_warmup(&mut result, by_due, &exact);
         }
 
         let window = statistics.series().window();
-        result.add_errors_after_warmup(statistics.errors.table(), &by_due, window);
+        result.add_errors_after_warmup(statistics.errors.table(), by_due, window);
         self.add_workers(&mut result.summary);
         self.add_datacenters_after_warmup(&mut result.summary);
         result

@@ -6,8 +6,8 @@ use std::time::Duration;
 use hyperscale_metrics::{Histogram, LoadCause, StepStats};
 use hyperscale_plan::{Plan, Threshold};
 use hyperscale_results::{
-    IdleView, JobResult, PeriodStats, SeriesPoint, covers_step, is_about_failures,
-    is_implicit_threshold, is_request_name_guard, latency_limit, metric_label, needs_whole_run,
+    IdleView, JobResult, PeriodStats, SeriesPoint, covers_step, is_about_failures, latency_limit,
+    metric_label, needs_whole_run,
 };
 
 use crate::period::PeriodRules;
@@ -81,15 +81,6 @@ impl Problem {
     }
 }
 
-/// The thresholds that the user has written.
-pub(super) fn own_thresholds(plan: &Plan) -> impl Iterator<Item = &Threshold> {
-    let all = plan.thresholds.iter().enumerate();
-    all.filter(|(index, threshold)| {
-        !is_implicit_threshold(threshold) && !is_request_name_guard(plan, *index)
-    })
-    .map(|(_, threshold)| threshold)
-}
-
 /// The thresholds that can be evaluated over a single period, and whose time range it begins in.
 pub(super) fn applicable_thresholds<'a>(
     result: &'a JobResult,
@@ -98,7 +89,7 @@ pub(super) fn applicable_thresholds<'a>(
     let job_time = Duration::from_millis(period.points.first().map_or(0, SeriesPoint::middle_ms));
     let test_time = IdleView::clock(&result.idle).test_time(job_time);
 
-    own_thresholds(&result.plan).filter(move |threshold| {
+    result.plan.thresholds.iter().filter(move |threshold| {
         !needs_whole_run(threshold)
             && threshold.during.is_none_or(|(from, to)| (from..to).contains(&test_time))
     })

@@ -7,6 +7,7 @@ use hyperscale_metrics::{Batch, DatacenterFilter, Period, Threshold};
 use hyperscale_plan::Plan;
 use hyperscale_record::RunRecord;
 
+use super::every;
 use crate::timeline::{Clock, Timeline};
 
 /// The periods whose exact metrics must be kept, because the time series gets coarser.
@@ -37,9 +38,20 @@ impl KeptPeriods {
             .chain(after_warmup)
             .collect();
 
+        // An empty period only keeps the points of the series from reaching across a border of `every`.
+        let mut borders = BTreeSet::new();
+        for threshold in &plan.thresholds {
+            let Some(length) = threshold.every else { continue };
+            let after_warmup = plan.skips_warmup(threshold).then(|| clock.after_warmup());
+            let (from, _) = threshold.during.or(after_warmup).unwrap_or_default();
+            borders.extend(every::borders(from, length, clock).map(|border| (border, border)));
+        }
+
+        let periodic = plan.thresholds.iter().filter(|threshold| threshold.every.is_some());
         Self {
-            periods: ranges.into_iter().map(|range| clock.in_job(range)).collect(),
+            periods: ranges.into_iter().chain(borders).map(|range| clock.in_job(range)).collect(),
             is_by_part: timed()
+                .chain(periodic)
                 .any(|threshold| threshold.filter.datacenter != DatacenterFilter::All),
         }
     }

@@ -10,7 +10,7 @@ use hyperscale_metrics::{
 use hyperscale_model::{PartIndex, WorkflowIndex};
 use hyperscale_plan::{BuiltIn, DatacenterFilter, Plan, Threshold};
 use hyperscale_record::Statistics;
-use hyperscale_results::{ThresholdView, is_implicit_threshold, threshold_scope};
+use hyperscale_results::{ThresholdView, threshold_scope};
 
 use crate::timeline::Lifecycle;
 use crate::waits::Hang;
@@ -277,17 +277,11 @@ pub(crate) fn threshold_view(
     let since = if result.passes { None } else { failing_since.map(|since| since.as_millis()) };
     ThresholdView {
         expression: threshold.expression.clone(),
-        is_about_load: false,
-        is_from_client: false,
-        is_implicit: is_implicit_threshold(threshold),
-        is_value_assumed: false,
-        has_failing_estimate: false,
         scope: threshold_scope(threshold),
         passed: result.passes,
-        not_judged: None,
-        warning: None,
         value: result.value,
         unit: threshold.unit.clone(),
         broken_since_ms: since.and_then(|since| u64::try_from(since).ok()),
+        ..ThresholdView::default()
     }
 }

@@ -127,8 +127,10 @@ impl<'a> RunEvidence<'a> {
 
         // Only the whole course of the run shows these two causes, so no worker reports them.
         let waits = self.analyze_waits(&mut sent).unwrap_or_default();
-        if self.is_timed() {
-            sent.require_rows_until_peak(self.planned().schedule());
+        let may_end_with_rows = self.facts.plan.policies.ends_with_rows
+            && (!self.is_timed() || sent.has_rows_until_peak(self.planned().schedule()));
+        if !may_end_with_rows {
+            sent.require_rows();
         }
 
         if self.part.role == PartRole::Cleanup {

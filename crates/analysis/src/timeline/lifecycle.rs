@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hyperscale_metrics::{Stats, StepIndex};
+use hyperscale_metrics::{FlowMetric, Stats, StepIndex};
 use hyperscale_model::{PartIndex, WorkflowIndex};
 use hyperscale_plan::{Phase, Plan};
 
@@ -71,6 +71,18 @@ impl Lifecycle {
         stats: &mut Stats<H>,
     ) {
         self.remove_from(plan, stats);
+        self.remove_iterations(plan, part, stats);
+    }
+
+    /// Removes the count and the durations of their iterations from the totals of one part, or of all.
+    pub fn remove_iterations<H>(&self, plan: &Plan, part: Option<PartIndex>, stats: &mut Stats<H>) {
+        let workflows = self.workflows.iter().filter_map(|index| plan.workflow(*index));
+        let names: Vec<Option<&str>> =
+            workflows.map(|workflow| Some(workflow.name.as_str())).collect();
+        stats.series.retain(|(key, _)| {
+            key.metric != FlowMetric::IterationDuration.name()
+                || !names.contains(&key.tags.get("workflow"))
+        });
 
         let own =
             self.iterations.iter().filter(|(index, _)| part.is_none_or(|part| part == **index));

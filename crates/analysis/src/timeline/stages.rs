@@ -61,7 +61,7 @@ pub(crate) fn stages(input: StageInput<'_>) -> Vec<StageView> {
         let start = if number == 0 { Duration::ZERO } else { from };
         let range = TimeRange::between(start, if is_last { Duration::MAX } else { to });
 
-        let totals = totals_of(&due[number].all);
+        let totals = totals_of(input.plan, &due[number].all);
         let [vus, rate] = loads.each_ref().map(|load| load.in_stage((from, to), range));
         views.push(StageView {
             from_ms: millis(from),
@@ -240,6 +240,7 @@ fn requests_by_stage(
         let of_load = point.stats.steps.iter().filter(|(step, _)| {
             let workflow = plan.steps.get(step.get()).and_then(|step| plan.workflow(step.workflow));
             workflow.is_some_and(|workflow| !matches!(workflow.load, Load::Once { .. }))
+                && !plan.names().is_preparation(*step)
         });
         let stats = Stats { steps: of_load.cloned().collect(), ..Stats::default() };
         if middle < *end {

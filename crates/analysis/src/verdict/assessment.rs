@@ -21,6 +21,10 @@ pub(crate) enum Doubt {
     /// Its workflows were running during its time range, but none of their requests was due then.
     /// A request counts at the time when it was due, which the message simplifies to "sent".
     NoRequests,
+    /// Its metric has no samples.
+    NoData,
+    /// It may have failed only because the load generator was too busy to measure in time.
+    BusyGenerator,
     /// It covers this datacenter, which was left out.
     LeftOut(String),
     /// It may have failed only because this datacenter started later than the others.
@@ -65,6 +69,10 @@ impl fmt::Display for Doubt {
             }
             Self::Underrepresented(estimate) => estimate.fmt(f),
             Self::NoRequests => f.write_str("no request was sent in its time range"),
+            Self::NoData => f.write_str("it has no data"),
+            Self::BusyGenerator => f.write_str(
+                "the load generator's own delays may be the only reason that the limit was missed",
+            ),
             Self::LeftOut(datacenter) => write!(f, "{datacenter} was left out"),
             Self::Delayed(datacenter) => {
                 write!(
@@ -106,8 +114,8 @@ pub(crate) struct Assessment {
     pub result: ThresholdResult,
     /// Set if the threshold is inconclusive: it has then neither passed nor failed.
     pub doubt: Option<Doubt>,
-    /// Set if it passes only because k6 would pass it.
-    pub warning: Option<String>,
+    /// Set if `result` covers only the successful requests. This is the value of all requests.
+    pub value_with_failures: Option<f64>,
 }
 
 /// The states of a threshold, from the best to the worst.
@@ -119,8 +127,17 @@ enum Severity {
 }
 
 impl Assessment {
+    pub(crate) const fn new(result: ThresholdResult, doubt: Option<Doubt>) -> Self {
+        Self { result, doubt, value_with_failures: None }
+    }
+
+    /// Whether there was nothing to measure, and no sign that there should have been.
+    pub(crate) const fn is_empty(&self) -> bool {
+        matches!(self.doubt, Some(Doubt::NoData | Doubt::NoRequests))
+    }
+
     /// Orders two assessments of `threshold` so that the worse one is greater.
-    pub(super) fn cmp_severity(&self, other: &Self, threshold: &Threshold) -> Ordering {
+    pub(crate) fn cmp_severity(&self, other: &Self, threshold: &Threshold) -> Ordering {
         let value = self.result.value.unwrap_or(0.0);
         let other_value = other.result.value.unwrap_or(0.0);
         let by_value = if is_lower_bound(threshold) {

@@ -9,12 +9,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Aggregate, DatacenterFilter, DatacenterMetrics, LoadCause, Side, Source, SparseHistogram,
-    Stats, StepName, StepStats, Threshold, ThresholdResult, Unit, evaluate, matches_any,
+    Aggregate, Comparison, DatacenterFilter, DatacenterMetrics, LoadCause, Side, Source,
+    SparseHistogram, Stats, StepName, StepStats, Threshold, ThresholdResult, Values, evaluate,
+    matches_any,
 };
 use hyperscale_plan::Plan;
 use hyperscale_results::{
-    counts_as_missing, is_implicit_threshold, is_lower_bound, is_request_name_guard, metric_source,
+    counts_as_missing, is_lower_bound, is_response_time, is_standard_metric, metric_source,
 };
 
 use crate::verdict::assessment::{Assessment, Doubt};
@@ -23,7 +24,8 @@ use crate::verdict::load::{
     Missing, Profile, SentLoad, TimeRange, lowered_peak, missing_at_peak, missing_in_scope,
     while_running,
 };
-use crate::verdict::worst_case::{LostRequests, MetricSamples, Unanswered, covered_steps};
+use crate::verdict::successes_alone::value_of_successes;
+use crate::verdict::worst_case::{LostRequests, MetricSamples, covered_steps};
 use crate::verdict::{exceeds, max_missing};
 use crate::waits::RunWaits;
 
@@ -53,6 +55,8 @@ pub(crate) struct Evidence<'a> {
     pub totals: &'a Stats<SparseHistogram>,
     /// The load that each datacenter sent.
     pub sent: &'a [DatacenterLoad],
+    /// The most that a busy generator may have added to a response time.
+    pub generator_delay: Duration,
 }
 
 impl Evidence<'_> {
@@ -194,58 +198,110 @@ impl Evaluation<'_> {
         // `true` marks the evaluation as final: no more data will arrive.
         let result = evaluate(threshold, plan.names(), &self.scopes, over, true);
 
-        // Missing load does not excuse a measured failure. But if all selected datacenters were
-        // left out, a value such as a count of zero was not really measured.
-        let is_left_out = !self.sent.is_empty() && self.sent.iter().all(|load| load.is_left_out);
-        if is_measured_failure(result) && !is_left_out {
-            return Assessment { result, doubt: self.delayed_datacenter(), warning: None };
-        }
-
         let steps =
             covered_steps(threshold, plan, &self.scopes, |index| self.workflows.contains(&index));
         // `samples` has the known values of the metric, and the number of unknown ones.
         let samples = MetricSamples::new(threshold, plan, &self.scopes, &steps);
-        let warning = self.compatibility_warning(&samples);
+        let profiles = self.job.profiles(self.workflows.iter().copied(), &self.sent);
+        let accepts_anything = max_missing(plan) >= 1.0;
 
-        // `max_missing: 100%` accepts whatever was measured.
-        if max_missing(plan) >= 1.0 {
-            return Assessment { result, doubt: None, warning };
+        // If all selected datacenters were left out, a value such as a count of zero was not really
+        // measured.
+        let is_left_out = !self.sent.is_empty() && self.sent.iter().all(|load| load.is_left_out);
+        let failure = if is_measured_failure(result) && !is_left_out {
+            Some(Assessment::new(result, None))
+        } else {
+            self.failure_of_successes(result, &samples, &steps)
+        };
+        if let Some(failure) = failure {
+            let doubt = self.own_fault(failure.result, &profiles).filter(|_| !accepts_anything);
+            return Assessment { doubt, ..failure };
         }
 
-        let profiles = self.job.profiles(self.workflows.iter().copied(), &self.sent);
+        if accepts_anything {
+            return Assessment::new(result, result.value.is_none().then_some(Doubt::NoData));
+        }
         let doubt = self
             .missing_load(&profiles)
             .or_else(|| self.unsent_requests(&steps))
             .or_else(|| self.unanswered_requests(&samples, result))
             .or_else(|| self.unreported_requests(&samples, &profiles))
             .or_else(|| self.underrepresented_waits(&samples))
-            .or_else(|| self.pass_without_requests(&profiles, result));
-        // The warning explains why the threshold passes.
-        let warning = warning.filter(|_| doubt.is_none());
-        Assessment { result, doubt, warning }
+            .or_else(|| self.pass_without_requests(&profiles, result))
+            .or_else(|| self.lack_of_data(&samples, result));
+        Assessment::new(result, doubt)
     }
 
-    /// A warning about a problem that the plan's policies ignore, because k6 does.
-    fn compatibility_warning(&self, samples: &MetricSamples<'_>) -> Option<String> {
-        let policies = self.job.plan.policies;
-        if policies.passes_without_data && !samples.has_data() && self.threshold.unit == Unit::SHARE
-        {
-            Some("it has no data, and passes as in k6".to_owned())
-        } else if policies.ignores_unanswered && samples.could_fail_by_unanswered(self.over) {
-            let doubt = Doubt::Unanswered(samples.unknown_count());
-            Some(format!("{doubt}, but it passes as in k6"))
-        } else {
-            None
+    /// A failure, if a threshold on response times passes only with the help of failed requests.
+    fn failure_of_successes(
+        &self,
+        result: ThresholdResult,
+        samples: &MetricSamples<'_>,
+        steps: &[&StepStats<SparseHistogram>],
+    ) -> Option<Assessment> {
+        let Self { threshold, job, .. } = *self;
+        let Some(Values::Distribution(times)) = samples.values() else { return None };
+        if job.plan.policies.fails_only_by_thresholds {
+            return None;
         }
+
+        let value = value_of_successes(threshold, job.plan, &self.scopes, steps, times)?;
+        (!threshold.op.passes(value, threshold.value)).then_some(Assessment {
+            result: ThresholdResult { value: Some(value), passes: false, ..result },
+            doubt: None,
+            value_with_failures: result.value,
+        })
+    }
+
+    /// A doubt about a failure that Hyperscale itself may have caused. Load that is missing because of
+    /// the target excuses nothing.
+    fn own_fault(&self, result: ThresholdResult, profiles: &[Vec<Profile<'_>>]) -> Option<Doubt> {
+        let Self { threshold, job, .. } = *self;
+        let value = result.value?;
+
+        if threshold.time_limit().is_some() && is_response_time(threshold) {
+            let without_delay = (value - job.generator_delay.as_secs_f64()).max(0.0);
+            return threshold
+                .op
+                .passes(without_delay, threshold.value)
+                .then_some(Doubt::BusyGenerator);
+        }
+
+        let is_amount = matches!(threshold.aggregate, Aggregate::Count | Aggregate::Rate);
+        if !is_amount || !threshold.op.may_pass_if_higher(value, threshold.value) {
+            return None;
+        }
+        self.delayed_datacenter().or_else(|| {
+            let is_own = |cause: LoadCause| {
+                matches!(cause.description().side, Side::Generator | Side::Cluster)
+            };
+            let missing = missing_in_scope(profiles, self.time_range(), &is_own)?;
+            let could_pass = !exceeds(threshold.value * (1.0 - missing.share), value);
+            could_pass.then_some(Doubt::Missing(missing.share, missing.cause))
+        })
+    }
+
+    /// A doubt if the metric has no samples, although k6's rules may have given it the value 0.
+    fn lack_of_data(&self, samples: &MetricSamples<'_>, result: ThresholdResult) -> Option<Doubt> {
+        let Threshold { metric, aggregate, op, value, starts_at_zero, .. } = self.threshold;
+
+        let is_counted = matches!(aggregate, Aggregate::Count | Aggregate::Rate) || *starts_at_zero;
+        // Scripts write `max>=0` only to list a submetric in their summary.
+        let cannot_fail = *op == Comparison::GreaterEqual && *value <= 0.0;
+        // Many scripts add to their own error rate only when something has failed.
+        let counts_errors = *aggregate == Aggregate::Share
+            && !is_lower_bound(self.threshold)
+            && op.passes(0.0, *value)
+            && !metric.contains('{')
+            && !is_standard_metric(self.job.plan, metric);
+
+        let is_zero_assumed = !samples.has_data() && !is_counted && !cannot_fail && !counts_errors;
+        (result.value.is_none() || is_zero_assumed).then_some(Doubt::NoData)
     }
 
     /// A doubt if the generator could not send too many of the covered requests.
     #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
     fn unsent_requests(&self, steps: &[&StepStats<SparseHistogram>]) -> Option<Doubt> {
-        if self.job.plan.policies.excuses_generator_limits {
-            return None;
-        }
-
         let unsent: u64 = steps.iter().map(|step| step.unsent).sum();
         let sent: u64 = steps.iter().map(|step| step.outcomes.total()).sum();
         let fraction = unsent as f64 / (unsent + sent).max(1) as f64;
@@ -258,11 +314,6 @@ impl Evaluation<'_> {
         samples: &MetricSamples<'_>,
         result: ThresholdResult,
     ) -> Option<Doubt> {
-        // The implicit threshold is about the test's own rules, which no unanswered request breaks.
-        if self.job.plan.policies.ignores_unanswered || is_implicit_threshold(self.threshold) {
-            return None;
-        }
-
         let unknown = samples.unknown_count();
         let has_only_unknown = result.value.is_none() && unknown > 0;
         if !has_only_unknown && !samples.could_fail_by_unanswered(self.over) {
@@ -287,9 +338,7 @@ impl Evaluation<'_> {
         samples: &MetricSamples<'_>,
         profiles: &[Vec<Profile<'_>>],
     ) -> Option<Doubt> {
-        // Any lost iteration could have failed, so no lost worker would ever meet an implicit
-        // limit of zero failures. `max_missing` limits the loss instead.
-        if metric_source(self.threshold) == Some(Source::Load) || self.is_implicit() {
+        if metric_source(self.threshold) == Some(Source::Load) {
             return None;
         }
 
@@ -299,20 +348,12 @@ impl Evaluation<'_> {
             profiles.iter().flatten().map(|profile| profile.unreported(range, &counts)).sum();
         let lost = LostRequests { unreported, reported: self.reported_requests() };
 
-        let unanswered = if self.job.plan.policies.ignores_unanswered {
-            Unanswered::Ignored
-        } else {
-            Unanswered::Counted
-        };
-        samples
-            .could_fail(lost, unanswered, self.over)
-            .then_some(Doubt::Unreported(unreported.ceil() as u64))
+        samples.could_fail(lost, self.over).then_some(Doubt::Unreported(unreported.ceil() as u64))
     }
 
     /// A doubt if the threshold passes only because VUs sent few requests while they waited.
     fn underrepresented_waits(&self, samples: &MetricSamples<'_>) -> Option<Doubt> {
-        // An implicit threshold makes no claim about what users see.
-        let values = samples.values().filter(|_| !self.is_implicit())?;
+        let values = samples.values()?;
         let during = self.time_range().unwrap_or(TimeRange::WHOLE_TEST);
         let plan = self.job.plan;
 
@@ -355,9 +396,7 @@ impl Evaluation<'_> {
         // `behind` is the time by which a datacenter started a workflow later than the first one.
         let (datacenter, load) = loads.max_by_key(|(_, load)| load.behind)?;
 
-        let delay_matters =
-            is_lower_bound(threshold) && !load.behind.is_zero() && max_missing(job.plan) < 1.0;
-        if !delay_matters {
+        if !is_lower_bound(threshold) || load.behind.is_zero() {
             return None;
         }
 
@@ -410,11 +449,9 @@ impl Evaluation<'_> {
         }
 
         let range = while_running(own, self.time_range().unwrap_or(TimeRange::WHOLE_TEST))?;
-        let counts_at_own_peak = |cause| counts_for_threshold(cause) && self.spoils_peak(cause);
-        let counts_at_job_peak = |cause| counts_for_job(cause) && self.spoils_peak(cause);
-        let missing = missing_at_peak(own, range, &counts_at_own_peak)
+        let missing = missing_at_peak(own, range, &counts_for_threshold)
             .filter(is_too_much)
-            .or_else(|| missing_at_peak(all, range, &counts_at_job_peak).filter(is_too_much))?;
+            .or_else(|| missing_at_peak(all, range, &counts_for_job).filter(is_too_much))?;
         Some(Doubt::MissingPeak(missing.share, missing.cause))
     }
 
@@ -436,21 +473,6 @@ impl Evaluation<'_> {
         let actual = while_running(own, TimeRange::WHOLE_TEST)?;
         let missing = lowered_peak(all, planned, actual)?;
         self.is_too_much(&missing).then_some(Doubt::MissingPeak(missing.share, missing.cause))
-    }
-
-    /// Whether a cause counts at a peak. An implicit threshold makes no claim about the peak, so a
-    /// short failover must not matter more there than at any other time.
-    fn spoils_peak(&self, cause: LoadCause) -> bool {
-        let is_failover = cause.description().side == Side::Cluster || cause.hides_requests();
-        !is_failover || !self.is_implicit()
-    }
-
-    /// Whether Hyperscale has added the threshold to the test.
-    fn is_implicit(&self) -> bool {
-        let plan = self.job.plan;
-        let index = plan.thresholds.iter().position(|threshold| threshold == self.threshold);
-        is_implicit_threshold(self.threshold)
-            || index.is_some_and(|index| is_request_name_guard(plan, index))
     }
 
     fn is_too_much(&self, missing: &Missing) -> bool {

@@ -74,25 +74,26 @@ pub struct SentLoad {
 }
 
 impl SentLoad {
-    /// A test may be meant to end when its unique rows are used up. But if they ran out before the
-    /// load had reached its peak, the rest is missing against the user's will.
-    pub fn require_rows_until_peak(&mut self, load: &Load) {
-        let lacks_rows = |shortfall: &Shortfall| {
-            shortfall.cause == LoadCause::RowsUsedUp && shortfall.amount > 0
-        };
+    /// Whether the unique rows have lasted until the peak of a load with a schedule.
+    pub fn has_rows_until_peak(&self, load: &Load) -> bool {
         let without_rows = self.shortfalls.iter().filter(|shortfall| lacks_rows(shortfall));
-        let Some(ran_out) = without_rows.map(|shortfall| shortfall.to).min() else { return };
+        let Some(ran_out) = without_rows.map(|shortfall| shortfall.to).min() else { return true };
 
         let peaks = peak_ranges(&[&Profile::new(load, self)], TimeRange::WHOLE_TEST);
-        if peaks.first().is_none_or(|peak| peak.from <= ran_out.as_secs_f64()) {
-            return;
-        }
+        peaks.first().is_none_or(|peak| peak.from <= ran_out.as_secs_f64())
+    }
 
+    /// Counts the load for which no unique rows were left as missing against the user's will.
+    pub fn require_rows(&mut self) {
         self.account.reassign(LoadCause::RowsUsedUp, LoadCause::TooFewRows, u64::MAX);
         for shortfall in self.shortfalls.iter_mut().filter(|shortfall| lacks_rows(shortfall)) {
             shortfall.cause = LoadCause::TooFewRows;
         }
     }
+}
+
+fn lacks_rows(shortfall: &Shortfall) -> bool {
+    shortfall.cause == LoadCause::RowsUsedUp && shortfall.amount > 0
 }
 
 /// Interruptions of VUs with a fixed number of iterations. The VUs catch up afterwards, so no

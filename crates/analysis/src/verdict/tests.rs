@@ -32,6 +32,15 @@ fn thresholds(passed: &[bool]) -> Vec<ThresholdView> {
     passed.iter().map(view).collect()
 }
 
+fn verdict_of_load(
+    thresholds: &[ThresholdView],
+    accounts: &[AccountView],
+    skew: Option<&DatacenterSkew>,
+    max_missing: f64,
+) -> (Verdict, Option<String>) {
+    verdict(thresholds, work::load_objection(accounts, skew, max_missing).as_slice())
+}
+
 #[test]
 fn the_table_of_verdicts() {
     type Row<'a> = (&'a [bool], &'a [(LoadCause, u64)], u64, f64, Verdict);
@@ -49,6 +58,7 @@ fn the_table_of_verdicts() {
         (&[true], &[(LoadCause::EarlierRelease, 101)], 0, 0.1, Inconclusive),
         (&[true], &[(WorkerLost, 1_000)], 0, 1.0, Passed),
         (&[true], &[(BestEffort, 500), (Cancelled, 200), (RowsUsedUp, 200)], 0, 0.0, Passed),
+        (&[true], &[(LoadCause::TooFewRows, 200)], 0, 0.1, Inconclusive),
         // 60 of the 500 that were still wanted.
         (&[true], &[(WorkerLost, 60), (ScaledDown, 500)], 0, 0.1, Inconclusive),
         (&[true], &[], 100, 0.1, Passed),
@@ -57,7 +67,7 @@ fn the_table_of_verdicts() {
     for &(passed, missing, limited, max_missing, expected) in rows {
         let accounts = [account(&[], 0), account(missing, limited)];
 
-        let (found, reason) = verdict(&thresholds(passed), &accounts, None, max_missing);
+        let (found, reason) = verdict_of_load(&thresholds(passed), &accounts, None, max_missing);
 
         assert_eq!(found, expected, "{passed:?} {missing:?} {limited} {max_missing}");
         assert_eq!(reason.is_some(), expected == Inconclusive);
@@ -68,9 +78,12 @@ fn the_table_of_verdicts() {
 fn the_reason_has_the_share_and_the_largest_cause() {
     let accounts = [account(&[(NoFreeVu, 10), (WorkerLost, 945)], 0)];
 
-    let (_, reason) = verdict(&[], &accounts, None, 0.1);
+    let (_, reason) = verdict_of_load(&[], &accounts, None, 0.1);
 
-    assert_eq!(reason.unwrap(), "95.5 % of the load is missing, mainly because a worker was lost");
+    assert_eq!(
+        reason.unwrap(),
+        "95.5 % of the load is missing, mainly because a worker was lost; `run.max_missing` allows 10.0 %"
+    );
 }
 
 #[test]
@@ -78,11 +91,11 @@ fn a_threshold_that_is_not_judged_makes_a_job_inconclusive_unless_another_failed
     let mut views = thresholds(&[true, false]);
     (views[1].expression, views[1].not_judged) = ("failed < 1%".to_owned(), Some("why".to_owned()));
 
-    let open = verdict(&views, &[], None, 0.1);
+    let open = verdict_of_load(&views, &[], None, 0.1);
     views[0].passed = false;
 
     assert_eq!(open, (Inconclusive, Some("`failed < 1%` is inconclusive: why".to_owned())));
-    assert_eq!(verdict(&views, &[], None, 0.1), (Failed, None));
+    assert_eq!(verdict_of_load(&views, &[], None, 0.1), (Failed, None));
 }
 
 #[test]
@@ -93,8 +106,9 @@ fn limits_and_datacenters_that_were_apart_give_their_reasons() {
         by: std::time::Duration::from_secs(5),
         share,
     };
-    let reason =
-        |accounts: &[AccountView], share| verdict(&[], accounts, Some(&apart(share)), 0.1).1;
+    let reason = |accounts: &[AccountView], share| {
+        verdict_of_load(&[], accounts, Some(&apart(share)), 0.1).1
+    };
 
     assert_eq!(reason(&[], 0.1), None);
     assert!(reason(&[account(&[], 200)], 0.3).unwrap().ends_with("us was 5.00 s late"));
@@ -104,7 +118,7 @@ fn limits_and_datacenters_that_were_apart_give_their_reasons() {
     let two = [account(&[], 0), account(&[(WorkerLost, 200)], 0)];
     assert_eq!(
         reason(&two, 0.0).unwrap(),
-        "20.0 % of the load of browse is missing: a worker was lost"
+        "20.0 % of the load of browse is missing: a worker was lost; `run.max_missing` allows 10.0 %"
     );
 }
 
@@ -112,7 +126,7 @@ fn limits_and_datacenters_that_were_apart_give_their_reasons() {
 fn vus_that_spent_all_their_time_in_their_setup_sent_no_load() {
     let is_idle = |missing: &[(LoadCause, u64)], iterations, has_setup| {
         let account = AccountView { iterations, has_setup, ..account(missing, 0) };
-        verdict(&[], &[account], None, 0.99)
+        verdict_of_load(&[], &[account], None, 0.99)
             .1
             .is_some_and(|it| it.starts_with("no iteration started"))
     };
@@ -124,16 +138,4 @@ fn vus_that_spent_all_their_time_in_their_setup_sent_no_load() {
     assert!(
         !is_idle(&[], 1, true) && !is_idle(&[], 0, false) && !is_idle(&[(Cancelled, 1)], 0, true)
     );
-}
-
-#[test]
-fn only_a_passing_test_that_hyperscale_had_to_stop_becomes_inconclusive() {
-    let reason = |abort, verdict| {
-        let cause = FailureCause::Test { message: "no gate responded".to_owned(), abort };
-        forced_stop_reason(&EndStatus::Failed { cause }, verdict)
-    };
-
-    assert!(reason(None, Verdict::Passed).unwrap().contains("no gate responded"));
-    assert_eq!(reason(None, Verdict::Failed), None);
-    assert_eq!(reason(Some(hyperscale_model::Abort::Script), Verdict::Passed), None);
 }

@@ -61,13 +61,6 @@ pub(super) struct LostRequests {
     pub(super) reported: u64,
 }
 
-/// Whether the worst case includes the [`UnknownSamples`], in addition to the [`LostRequests`].
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Unanswered {
-    Counted,
-    Ignored,
-}
-
 /// The steps in these metrics that a threshold covers. For a metric of requests or checks, its
 /// filter selects them, and a metric of the load as a whole has none. Any other metric covers the
 /// steps that its series name, or else all steps of its workflows.
@@ -157,7 +150,7 @@ impl<'a> MetricSamples<'a> {
 
     /// Like [`Self::could_fail`], assuming that no metrics were lost.
     pub(super) fn could_fail_by_unanswered(&self, over: Duration) -> bool {
-        self.could_fail(LostRequests::default(), Unanswered::Counted, over)
+        self.could_fail(LostRequests::default(), over)
     }
 
     /// Whether the threshold would fail for some values of the samples that are not known. `over`
@@ -168,22 +161,14 @@ impl<'a> MetricSamples<'a> {
         clippy::cast_sign_loss,
         reason = "counts stay below 2^53"
     )]
-    pub(super) fn could_fail(
-        &self,
-        lost: LostRequests,
-        unanswered: Unanswered,
-        over: Duration,
-    ) -> bool {
+    pub(super) fn could_fail(&self, lost: LostRequests, over: Duration) -> bool {
         // Assume that the lost requests had as many samples each as the reported ones, or one each
         // if none was reported.
         let lost_ratio = lost.unreported / lost.reported.max(1) as f64;
         let lost_samples =
             if lost.reported == 0 { lost.unreported } else { lost_ratio * self.reported as f64 };
 
-        let unknown = match unanswered {
-            Unanswered::Counted => &self.unknown,
-            Unanswered::Ignored => &UnknownSamples::default(),
-        };
+        let unknown = &self.unknown;
         let absent = lost_samples.ceil() as u64 + unknown.absent;
         if absent + unknown.overdue.len() == 0 {
             return false;
@@ -291,7 +276,7 @@ impl UnknownSamples {
             BuiltIn::Requests if !filter.status.is_empty() => unanswered,
             // A k6 script leaves out the checks of unanswered requests. In a test file, they
             // already count as failed.
-            BuiltIn::Checks if plan.policies.ignores_unanswered => unanswered,
+            BuiltIn::Checks if plan.policies.records_own_metrics => unanswered,
             _ => 0,
         };
         Self { overdue, absent, undelivered: None }

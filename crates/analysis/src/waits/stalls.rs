@@ -12,6 +12,7 @@ use hyperscale_metrics::{
     IntervalWaits, LONG_WAIT, LoadCause, Shortfall, WaitEnd, WaitKind, WaitSource,
 };
 use hyperscale_plan::{LoadKind, Workflow};
+use hyperscale_results::counts_as_missing;
 
 use super::chance::{KindFilter, Selection};
 use super::usual::Usual;
@@ -52,7 +53,7 @@ impl WaitEvidence<'_> {
             // Arrivals go on during a stall, so it shows as latency, unanswered requests, or dropped
             // iterations. Only what those leave out has to be counted here.
             LoadKind::Arrivals => {
-                if self.plan.policies.excuses_generator_limits {
+                if !counts_as_missing(self.plan, LoadCause::NoFreeVu) {
                     blame_stalls_for_drops(&stalls, sent);
                 }
                 self.add_hanging_arrivals(run, sent);
@@ -60,13 +61,13 @@ impl WaitEvidence<'_> {
         }
     }
 
-    /// Counts the iterations that were blocked until the end, and the unanswered requests that the
-    /// plan's policies ignore.
+    /// Counts the iterations that were blocked until the end, and the unanswered requests that a
+    /// script's own metrics leave out.
     fn add_hanging_arrivals(&self, run: &RunWaits, sent: &mut SentLoad) {
         let longest_response_ms = run.longest_overdue_response_ms();
         let hanging = run.curve(|kind, usual| {
             let is_blocked = kind.source == WaitSource::default();
-            let is_ignored = self.plan.policies.ignores_unanswered
+            let is_ignored = self.plan.policies.records_own_metrics
                 && is_stalling(kind, usual)
                 && kind.at_least_ms > longest_response_ms;
             kind.end == WaitEnd::Interrupted && (is_blocked || is_ignored)

@@ -2,7 +2,7 @@
 
 use hyperscale_analysis::max_missing;
 use hyperscale_k6::ScriptFailures;
-use hyperscale_locust::{EXIT_CODE_OF_FAILURES, ShapeEnd};
+use hyperscale_locust::ShapeEnd;
 use hyperscale_metrics::FlowMetric;
 use hyperscale_model::Abort;
 use hyperscale_results::{ClientVerdict, JobResult, RunStatus, Summary};
@@ -41,7 +41,7 @@ pub(crate) fn of_master(
         (None, Some(gap)) => Some(ClientVerdict::Unproven {
             reason: format!("the locustfile sets its own exit code, but {}", gap.reason),
         }),
-        _ => verdict_of_code(summary, code)
+        _ => verdict_of_code(code)
             .or_else(|| {
                 unmet_shape(&master.shape, result).map(|reason| ClientVerdict::Unproven { reason })
             })
@@ -79,14 +79,9 @@ fn has_failed_tasks(summary: &Summary) -> bool {
     })
 }
 
-fn verdict_of_code(summary: &Summary, code: Option<u8>) -> Option<ClientVerdict> {
+const fn verdict_of_code(code: Option<u8>) -> Option<ClientVerdict> {
     match code {
         None => Some(ClientVerdict::MasterLost),
-        Some(EXIT_CODE_OF_FAILURES) => {
-            // To Locust, a request that the generator could not send has failed, too.
-            let are_only_unsent = summary.totals.failed == 0 && summary.totals.unsent > 0;
-            (!are_only_unsent).then(|| ClientVerdict::of_failures(&summary.totals))
-        }
         Some(0) => None,
         Some(code) => Some(ClientVerdict::ExitCode { code }),
     }

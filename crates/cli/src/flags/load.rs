@@ -77,7 +77,7 @@ pub(crate) struct LoadArgs {
     #[arg(long, alias = "threads", value_name = "N", env = "HYPERSCALE_CORES")]
     pub(crate) cores: Option<u32>,
     /// Percentage of a workflow's planned load that may go unsent, for example as dropped
-    /// iterations. Above this limit, the test is inconclusive and exits with 115 [default: 10%, or
+    /// iterations. Above this limit, the test is inconclusive and exits with 115 [default: 1%, or
     /// as in the file]
     #[arg(long, value_name = "SHARE", value_parser = values::percentage, env = "HYPERSCALE_MAX_MISSING")]
     pub(crate) max_missing: Option<f64>,

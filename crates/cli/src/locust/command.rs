@@ -231,7 +231,6 @@ fn run_settings(
         // This affects only local tests. For a cluster, the files to upload are always listed.
         lists_files: false,
         seconds: None,
-        exit_code_of_failures: 0,
         pace,
         live_control: locust::live_control_despite(&args.sets, live_control),
         requested_spread: cores.max(args.platform.workers),
@@ -289,6 +288,7 @@ async fn run(
     ended: &mut RunOutcome,
 ) -> Result<Option<Exit>, Failure> {
     args.given.record(&mut test.compiled, None);
+    test.compiled.plan.policies.fails_only_by_thresholds = true;
 
     // With an empty test path, files are relative to the working directory.
     let outs = row_paths::outputs_for(&args.outs, &mut test.compiled, None, "")?;

@@ -180,7 +180,7 @@ fn a_regression_does_not_become_the_baseline() {
     let world = World::new();
     let (target, is_broken) = breakable_target();
     let test = "
-thresholds: [ failed < 90% ]
+thresholds: [ failed <= 100% ]
 workflows: { main: { load: { vus: 1, iterations: 100 }, steps: [ get: /, get: /ok ] } }";
     world.write("test.yaml", format!("target: {}{test}", target.url()));
     world.run(["run", "test.yaml", "--out", "main.json"]).expect(0);

@@ -55,7 +55,7 @@ fn a_successful_setup_does_not_hide_that_the_whole_load_failed() {
         world.run(["run", "test.yaml", "--set", "workflows.main.steps.0.check=status == 418"]);
 
     run.expect(99);
-    assert!(run.stdout.contains("all requests outside the setup and teardown failed"), "{run}");
+    assert!(run.stdout.contains("FAILED: all 4 requests failed"), "{run}");
     assert!(run.stderr.contains("main: 2 VUs × 2 iterations"), "{run}");
 }
 

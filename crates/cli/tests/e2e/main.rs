@@ -33,5 +33,6 @@ mod schemas;
 mod script_steps;
 mod smoke;
 mod url_lists;
+mod verdicts;
 #[cfg(windows)]
 mod windows;

@@ -95,7 +95,7 @@ fn using_up_unique_rows_is_not_called_missing_load() {
         r#"
 target: {}
 data:
-  codes: {{ lines: codes.txt, pick: unique }}
+  codes: {{ lines: codes.txt, pick: unique, on_end: stop }}
 workflows:
   w:
     load: {{ vus: 2, duration: 1m }}

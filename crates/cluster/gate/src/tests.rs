@@ -24,6 +24,7 @@ mod directing;
 mod gaps;
 mod iterations;
 mod local_runs;
+mod moving_windows;
 mod offers;
 mod publishing;
 mod rate_periods;
@@ -454,7 +455,7 @@ fn thresholds_that_cost_more_than_a_gate_has_time_for_are_judged_in_turns() {
 
 #[test]
 fn a_test_that_has_sent_no_request_never_passes() {
-    for (is_sent, verdict) in [(true, Verdict::Passed), (false, Verdict::Failed)] {
+    for (is_sent, verdict) in [(true, Verdict::Passed), (false, Verdict::Inconclusive)] {
         let mut rig = Rig::new();
         let mut plan = plan(vec![workflow("a")]);
         let (dropped, count) = (BuiltIn::Dropped, Aggregate::Count);

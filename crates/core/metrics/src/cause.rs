@@ -151,9 +151,11 @@ impl LoadCause {
             ),
             Self::VuStopped => (Test, "VUs ended with `stop: vu`", ""),
             Self::RowsUsedUp => (Test, "the unique rows were used up", ""),
-            Self::TooFewRows => {
-                (Test, "the unique rows ran out before the peak", "add rows, or shorten the ramp")
-            }
+            Self::TooFewRows => (
+                Test,
+                "the unique rows ran out",
+                "add rows; with `on_end: stop`, they only have to last until the peak",
+            ),
             Self::Aborted => (Test, "the test or a threshold stopped the job", ""),
             Self::Deadline => (Test, "the job exceeded its deadline", "raise `run.deadline`"),
             Self::WorkflowSkipped => (Test, "a workflow that it depends on did not complete", ""),

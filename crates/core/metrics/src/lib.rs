@@ -98,7 +98,9 @@ pub use long_waits::{
 };
 pub use merge::Merge;
 pub use metric::{BuiltIn, Definition, FlowMetric, MetricKind, Source, Unit};
-pub use names::{CheckIndex, CheckName, Names, StepIndex, StepName, series_of_script};
+pub use names::{
+    CheckIndex, CheckName, Names, StepIndex, StepName, series_of_script, successes_of_script_metric,
+};
 pub use overdue::{OverdueClassifier, RequestProgress, Unfinished};
 pub use pending::PendingRequests;
 pub use phases::{PhaseTotals, Phases, ServerTime};

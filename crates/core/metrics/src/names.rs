@@ -43,6 +43,10 @@ pub struct StepName {
     /// Tags of its requests.
     #[serde(default, skip_serializing_if = "Tags::is_empty")]
     pub tags: Tags,
+    /// Set if its requests only prepare the load or clean up after it. They are left out of the
+    /// totals, and of thresholds that do not name them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_preparation: bool,
 }
 
 impl StepName {
@@ -72,6 +76,18 @@ pub struct Names<'a> {
 }
 
 impl Names<'_> {
+    /// Whether a step is not part of the load.
+    #[must_use]
+    pub fn is_preparation(&self, step: StepIndex) -> bool {
+        self.steps.get(step.get()).is_some_and(|step| step.is_preparation)
+    }
+
+    /// Whether any step is not part of the load.
+    #[must_use]
+    pub fn has_preparation(&self) -> bool {
+        self.steps.iter().any(|step| step.is_preparation)
+    }
+
     /// The display name of a step, or `workflow/part` for one of its parts.
     #[must_use]
     pub fn step_or_part(&self, step: StepIndex, part: Option<&str>) -> String {
@@ -91,4 +107,22 @@ pub fn series_of_script(metric: &str) -> String {
         Some(_) => format!("{metric}{{}}"),
         None => metric.to_owned(),
     }
+}
+
+/// The submetric that has the values of only the successful requests in a script's metric. Returns
+/// `None` if the metric selects by the response already.
+#[must_use]
+pub fn successes_of_script_metric(metric: &str) -> Option<String> {
+    let (name, tags) = metric.split_once('{').unwrap_or((metric, ""));
+    let tags = tags.trim_end_matches('}').trim_end_matches([' ', ',']);
+    let selects_responses = tags
+        .split(',')
+        .filter_map(|tag| tag.split_once(':'))
+        .any(|(tag, _)| matches!(tag.trim(), "expected_response" | "status"));
+    if selects_responses {
+        return None;
+    }
+
+    let separator = if tags.is_empty() { "" } else { "," };
+    Some(format!("{name}{{{tags}{separator}expected_response:true}}"))
 }

@@ -83,9 +83,11 @@ fn read_built_in<H: AddToHistogram>(
         | BuiltIn::BytesIn
         | BuiltIn::BytesOut
         | BuiltIn::Failed => {
+            // The load often runs on the connections that its preparation has opened.
+            let is_of_connections = matches!(metric, BuiltIn::Connect | BuiltIn::Tls);
             let matching_steps = all_stats
                 .flat_map(|stats| &stats.steps)
-                .filter(|(index, _)| step_matches(filter, names, *index))
+                .filter(|(index, _)| step_matches(filter, names, *index, is_of_connections))
                 .map(|(_, step)| step);
             request_values(metric, &filter.status, matching_steps)
         }
@@ -110,11 +112,16 @@ fn read_checks<H: AddToHistogram>(
     names: Names<'_>,
     datacenters: &[DatacenterMetrics<'_, H>],
 ) -> Values<Histogram> {
+    // A test whose only checks are in its preparation can only mean those.
+    let has_no_others = names.checks.iter().all(|check| names.is_preparation(check.step));
+
     let mut passed = 0;
     let mut total = 0;
     for (index, counts) in datacenters.iter().flat_map(|metrics| &metrics.stats.checks) {
         let Some(check) = names.checks.get(index.get()) else { continue };
-        if matches_any(&filter.check, &check.name) && step_matches(filter, names, check.step) {
+        if matches_any(&filter.check, &check.name)
+            && step_matches(filter, names, check.step, has_no_others)
+        {
             passed += counts.passed;
             total += counts.passed + counts.failed;
         }
@@ -274,8 +281,15 @@ fn count_requests<'a, H: 'a>(
     responses
 }
 
-fn step_matches(filter: &Filter, names: Names<'_>, index: StepIndex) -> bool {
-    names.steps.get(index.get()).is_some_and(|step| filter.matches_step(step))
+fn step_matches(
+    filter: &Filter,
+    names: Names<'_>,
+    index: StepIndex,
+    includes_preparation: bool,
+) -> bool {
+    names.steps.get(index.get()).is_some_and(|step| {
+        if includes_preparation { filter.matches_names_of(step) } else { filter.matches_step(step) }
+    })
 }
 
 impl Filter {
@@ -288,9 +302,23 @@ impl Filter {
             && self.tags.iter().all(|(name, patterns)| matches_any(patterns, tag(name)))
     }
 
-    /// Whether the requests of a step match.
+    /// Whether the requests of a step match. Those of a preparation must be asked for.
     #[must_use]
     pub fn matches_step(&self, step: &StepName) -> bool {
+        self.matches_names_of(step) && (!step.is_preparation || self.asks_for_preparation(step))
+    }
+
+    /// Whether the filter picks steps by their own names or tags, or picks a workflow that is
+    /// nothing but preparation.
+    fn asks_for_preparation(&self, step: &StepName) -> bool {
+        let includes = |patterns: &Vec<String>| patterns.iter().any(|name| !name.starts_with('!'));
+        let is_lifecycle = matches!(step.workflow_name(), "setup" | "teardown");
+
+        [&self.step, &self.check].into_iter().chain(self.tags.values()).any(includes)
+            || (is_lifecycle && includes(&self.workflow))
+    }
+
+    fn matches_names_of(&self, step: &StepName) -> bool {
         let tag = |name: &str| step.tags.get(name).unwrap_or_default();
         matches_any(&self.step, &step.name)
             && matches_any(&self.workflow, step.workflow_name())
@@ -348,6 +376,7 @@ mod tests {
             workflow: Default::default(),
             name: name.to_owned(),
             tags: [("region", region)].into_iter().collect(),
+            is_preparation: false,
         };
         let steps = [step("shop/list", "eu"), step("shop/pay", "us")];
         let checks = [CheckName { step: StepIndex(1), name: "paid".to_owned() }];

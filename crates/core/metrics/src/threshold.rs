@@ -35,6 +35,9 @@ pub struct Threshold {
     /// Restricts the evaluation to this interval of job time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub during: Option<(Duration, Duration)>,
+    /// If set, the condition must be met in each period of this length.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub every: Option<Duration>,
     /// Time that the threshold must fail before it stops the job.
     #[serde(default)]
     pub for_at_least: Duration,
@@ -133,6 +136,9 @@ pub enum Comparison {
 }
 
 impl Threshold {
+    /// The most periods that `every` may divide a test into. A day has 1,440 minutes.
+    pub const PERIODS_MAX: u32 = 1_500;
+
     /// Whether its metric is scraped from the target, and is not one that the test records.
     #[must_use]
     pub const fn is_about_servers(&self) -> bool {
@@ -170,6 +176,7 @@ impl Threshold {
             abort: false,
             after: Duration::ZERO,
             during: None,
+            every: None,
             for_at_least: Duration::ZERO,
             uses_k6_rules: false,
             starts_at_zero: false,

@@ -18,8 +18,9 @@ pub(crate) fn convert(plan: &mut Plan) -> Result<(), ReadError> {
     plan.format = PLAN_FORMAT;
 
     // No compiler of scripts or locustfiles has ever stated the default policies.
-    if plan.policies == Policies::default() {
-        plan.policies = implied_policies(plan);
+    let retired = plan.policies.retired;
+    if plan.policies == (Policies { retired, ..Policies::default() }) {
+        plan.policies = Policies { retired, ..implied_policies(plan) };
     }
 
     let mut outcome = Ok(());
@@ -47,13 +48,9 @@ pub(crate) fn convert(plan: &mut Plan) -> Result<(), ReadError> {
 fn implied_policies(plan: &Plan) -> Policies {
     if plan.uses_runtime(RuntimeName::K6) {
         Policies {
-            passes_without_data: true,
-            ignores_unanswered: true,
             fails_only_by_thresholds: true,
-            excuses_generator_limits: true,
             time_base: TimeBase::WholeTest,
             records_own_metrics: true,
-            prints_own_summary: true,
             once_is_lifecycle: true,
             ..Policies::default()
         }

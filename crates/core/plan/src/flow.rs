@@ -1,30 +1,18 @@
 //! The metrics that a plan records of iterations, groups and loops.
 
-use crate::ir::{Action, BuiltIn, Comparison, FlowMetric, OnMax, Plan, Step, StepName, Threshold};
+use crate::ir::{Action, FlowMetric, OnMax, Plan, Step, StepName};
 use crate::walk;
 
 /// Counts the iterations that failed because a step could not be evaluated. It has the tags
 /// `workflow` and `reason`.
 pub const EVALUATION_ERRORS: &str = "evaluation_errors";
 
+/// Counts the exceptions that a script has not caught. It has the tags `workflow` and `error`.
+pub const SCRIPT_ERRORS: &str = "script_errors";
+
 /// Counts the values for `publish` with `collect`, including those beyond the limit. It has the tags
 /// `workflow` and `list`.
 pub const COLLECTED_VALUES: &str = "collected_values";
-
-/// Returns whether a threshold is an upper limit on all failed requests. Such a limit also applies
-/// to failed iterations, unless these have their own threshold.
-#[must_use]
-pub fn limits_all_failures(threshold: &Threshold) -> bool {
-    let is_upper = match threshold.op {
-        Comparison::Less | Comparison::LessEqual => true,
-        Comparison::Equal => threshold.value <= 0.0,
-        Comparison::Greater | Comparison::GreaterEqual | Comparison::NotEqual => false,
-    };
-    is_upper
-        && threshold.metric == BuiltIn::Failed.definition().name
-        && threshold.filter.is_everything()
-        && threshold.during.is_none()
-}
 
 /// The `reason` in `iteration_failures` of iterations that end because a step's request has failed.
 #[must_use]

@@ -412,7 +412,7 @@ pub struct RunSettings {
 }
 
 /// Share of the planned load that may be missing before a job is inconclusive.
-pub const MAX_MISSING_DEFAULT: f64 = 0.1;
+pub const MAX_MISSING_DEFAULT: f64 = 0.01;
 
 /// Default deadline of a job.
 pub const DEADLINE_DEFAULT: Duration = Duration::from_secs(3_600);

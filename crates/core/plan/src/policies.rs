@@ -1,6 +1,6 @@
 //! The rules in which test languages differ.
 //!
-//! A k6 script must get the verdict that k6 would give, and a locustfile must spread its users as
+//! A k6 script must have the metrics that k6 would give it, and a locustfile must spread its users as
 //! Locust does. Each compiler states such rules in the plan, so that the cluster, the verdict, and
 //! the reports never ask which language a test was written in.
 
@@ -10,16 +10,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Policies {
-    /// A threshold without data passes, instead of being inconclusive.
-    pub passes_without_data: bool,
-    /// Metrics and checks leave out requests that were unanswered when the load ended. Such
-    /// requests cause a warning, but do not make a threshold inconclusive.
-    pub ignores_unanswered: bool,
-    /// Failed requests alone do not fail the test. Only its own thresholds do.
+    /// Failures have no default limits, because the user has chosen the command of another tool.
     pub fails_only_by_thresholds: bool,
-    /// Load that is missing for lack of VUs, time, ports, routes, or file descriptors does not
-    /// count toward `max_missing`, because the test is expected to have thresholds for it.
-    pub excuses_generator_limits: bool,
+    /// The test is meant to end when its unique rows are used up.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub ends_with_rows: bool,
     /// A short pause of the generator is not missing load. An arrival rate then starts all overdue
     /// iterations at once.
     #[serde(skip_serializing_if = "crate::omit::is_default")]
@@ -53,21 +48,38 @@ pub struct Policies {
     pub keeps_processes: bool,
 
     /// The runtime records requests, iterations, groups, and VUs as series under k6's names, such
-    /// as `http_req_duration`. These series have no `step` tag.
+    /// as `http_req_duration`. These series have no `step` tag, and they leave out the requests
+    /// that were unanswered when the load ended.
     pub records_own_metrics: bool,
-    /// The test's language has a summary of its own. Nothing reads this, but results contain it.
-    pub prints_own_summary: bool,
     /// Workflows that run once only set up and tear down, so their iterations are not load.
     pub once_is_lifecycle: bool,
-    /// The test fails if all requests outside its setup and teardown fail.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub separates_lifecycle: bool,
     /// Requests get their names while the test runs. The steps of the plan only collect them.
     pub names_requests_at_run_time: bool,
     /// Another process may send and time requests, so they can hang without the engine seeing them.
     pub has_external_requests: bool,
     /// An iteration is one task of a user, and the plan says nothing about its requests or pauses.
     pub iterations_are_tasks: bool,
+
+    /// Rules that only stored results have.
+    #[serde(flatten)]
+    pub retired: RetiredPolicies,
+}
+
+/// The rules by which an earlier release has evaluated a run. Nothing reads them, but they are part of
+/// its stored plan.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RetiredPolicies {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    passes_without_data: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ignores_unanswered: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    excuses_generator_limits: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    prints_own_summary: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    separates_lifecycle: Option<bool>,
 }
 
 /// Whether a verdict from the test's own code can arrive. The test cannot pass without it.

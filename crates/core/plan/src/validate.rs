@@ -395,7 +395,7 @@ fn setting_durations(plan: &Plan) -> impl Iterator<Item = Duration> {
     ];
     let thresholds = plan.thresholds.iter().flat_map(|threshold| {
         let (from, to) = threshold.during.unwrap_or_default();
-        [threshold.after, threshold.for_at_least, from, to]
+        [threshold.after, threshold.for_at_least, from, to, threshold.every.unwrap_or_default()]
     });
     always.into_iter().chain(maybe.into_iter().flatten()).chain(thresholds)
 }

@@ -1,11 +1,12 @@
 //! The load account of each workflow: its planned and actual load, prepared for display.
 
 use hyperscale_metrics::{Account, CauseDescription, LoadCause, OwnLimit, Side};
-use hyperscale_plan::{Load, LoadKind, Plan, ThinkTime, Workflow};
+use hyperscale_plan::{Action, Load, LoadKind, Plan, ScriptPart, ThinkTime, Threshold, Workflow};
 use serde::{Deserialize, Serialize};
 
 use crate::format::{count, decimal, plain, pluralize, share, us};
 use crate::number::{millis, whole_number};
+use crate::threshold::is_lower_bound;
 
 /// A workflow's planned load by outcome: `planned = done + cut + missing`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -329,6 +330,18 @@ impl AccountView {
 /// Describes a cause in the terms of the workflow's language.
 fn describe_cause(workflow: &Workflow, cause: LoadCause) -> CauseDescription {
     let words = cause.description();
+    let first_action = workflow.steps.first().map(|step| &step.action);
+    if let Some(Action::Script(call)) = first_action
+        && call.part == ScriptPart::Iteration
+    {
+        return match cause {
+            LoadCause::NoFreeVu => CauseDescription { advice: "raise `maxVUs`", ..words },
+            LoadCause::MaxDuration => {
+                CauseDescription { advice: "raise `maxDuration`, or add VUs", ..words }
+            }
+            _ => words,
+        };
+    }
     if workflow.locust().is_none() {
         return words;
     }
@@ -378,22 +391,23 @@ fn explain_vu_shortage(workflow: &Workflow) -> Option<String> {
 
 /// Whether load that is missing for a cause counts toward `max_missing`.
 pub fn counts_as_missing(plan: &Plan, cause: LoadCause) -> bool {
-    use LoadCause::{MaxDuration, NoDescriptors, NoFreeVu, NoPorts, NoRoute};
-    let is_excused = plan.policies.excuses_generator_limits
-        && matches!(cause, NoFreeVu | MaxDuration | NoDescriptors | NoPorts | NoRoute);
-    !cause.is_intended() && !is_excused && !is_planned_end(plan, cause)
+    // k6 also counts the iterations that `maxDuration` has prevented as dropped.
+    let is_dropped = cause == LoadCause::NoFreeVu
+        || (cause == LoadCause::MaxDuration && plan.policies.records_own_metrics);
+    let has_own_limit = is_dropped && plan.thresholds.iter().any(limits_dropped_iterations);
+    !cause.is_intended() && !has_own_limit && !is_planned_end(plan, cause)
+}
+
+fn limits_dropped_iterations(threshold: &Threshold) -> bool {
+    matches!(threshold.metric.as_str(), "dropped" | "dropped_iterations")
+        && !is_lower_bound(threshold)
+        && threshold.filter.is_everything()
+        && threshold.during.is_none()
 }
 
 /// Whether a cause is the stop for which a test without a duration has been waiting.
 fn is_planned_end(plan: &Plan, cause: LoadCause) -> bool {
     plan.policies.runs_until_stopped && matches!(cause, LoadCause::Cancelled | LoadCause::Aborted)
-}
-
-/// The reason why a test cannot pass, if its ramp falls short by more than `max_missing`.
-#[must_use]
-pub fn unreached_peak(plan: &Plan, max_missing: f64) -> Option<String> {
-    let ramp = plan.policies.short_ramp?;
-    (ramp.missing_fraction() > max_missing).then(|| ramp.to_string())
 }
 
 /// Formats an amount with one decimal, or with three if it is below 0.1.

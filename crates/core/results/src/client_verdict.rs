@@ -6,8 +6,7 @@
 use hyperscale_model::Verdict;
 use serde::{Deserialize, Serialize};
 
-use crate::format::{count, pluralize, shortened};
-use crate::totals::Totals;
+use crate::format::shortened;
 
 /// A verdict that a client gives. It can only lower that of the job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +33,7 @@ pub enum ClientVerdict {
         /// That code.
         code: u8,
     },
-    /// A locustfile without thresholds had failures.
+    /// In a release before 0.4.0, a locustfile without thresholds had failures.
     Failures {
         /// A sentence that counts them.
         reason: String,
@@ -55,20 +54,6 @@ impl ClientVerdict {
     #[must_use]
     pub fn worse(baseline: &str, reason: &str) -> Self {
         Self::Worse { reason: format!("worse than {baseline}: {reason}") }
-    }
-
-    /// The verdict of a locustfile without thresholds, for which Locust has counted failures.
-    #[must_use]
-    pub fn of_failures(totals: &Totals) -> Self {
-        let what = match totals.failed {
-            0 => "Locust's statistics have failures".to_owned(),
-            failed => {
-                format!("{} of {} failed", count(failed), pluralize(totals.ended(), "request"))
-            }
-        };
-        Self::Failures {
-            reason: format!("{what}; to allow failures, add --threshold 'failed < 1%'"),
-        }
     }
 
     /// The sentence that reports show for it.

@@ -41,6 +41,7 @@ mod live;
 mod load_curve;
 mod load_limit;
 mod number;
+mod objection;
 mod period;
 mod result;
 #[cfg(test)]
@@ -65,7 +66,7 @@ pub use hyperscale_model::EventRecord;
 
 pub use crate::account::{
     AccountRemark, AccountUnit, AccountView, LimitView, LoadShape, MissingView, StallView,
-    account_sentences, counts_as_missing, percent, unreached_peak,
+    account_sentences, counts_as_missing, percent,
 };
 pub use crate::annotations::{Annotation, AnnotationContent, RunOutcome, notes_as_events};
 pub use crate::breakdown::{
@@ -102,6 +103,7 @@ pub use crate::live::{
 pub use crate::load_curve::LoadCurve;
 pub use crate::load_limit::{Bottleneck, Capacity, Ramp, RampEnd, RampUnit};
 pub use crate::number::{millis, nine_digits};
+pub use crate::objection::{FailureSubject, Failures, Objection};
 pub use crate::period::{PeriodStats, iteration_seconds, mean_iteration_seconds};
 pub use crate::result::{JobResult, RESULT_FORMAT, SeriesPoint};
 pub use crate::servers::{
@@ -111,19 +113,18 @@ pub use crate::servers::{
 pub use crate::stages::{StageLoad, StageView};
 pub use crate::standard_metrics::{
     is_response_time, is_script_failure_rate, is_script_request_metric, is_standard_metric,
-    selects_some_requests,
+    selects_some_requests, without_tags,
 };
 pub use crate::status::RunStatus;
 pub use crate::step_summary::StepSummary;
 pub use crate::summary::{
     AfterWarmup, Better, CheckSummary, MeasuredJob, SUMMARY_SCHEMA, SetupAndTeardown, Summary,
-    ToolExit, checks_of, client_name, never_ran, steps_of, stopped_by, totals_of,
+    ToolExit, checks_of, client_name, describe_end, never_ran, steps_of, stopped_by, totals_of,
 };
 pub use crate::tested::EffectiveTest;
 pub use crate::threshold::{
-    ThresholdView, covers_step, is_about_failures, is_failed_by_step, is_implicit_threshold,
-    is_lower_bound, is_request_name_guard, latency_limit, metric_label, metric_source,
-    needs_whole_run, required_request_name, threshold_label, threshold_scope,
+    FailedPeriod, ThresholdView, covers_step, is_about_failures, is_failed_by_step, is_lower_bound,
+    latency_limit, metric_label, metric_source, needs_whole_run, threshold_label, threshold_scope,
 };
 pub use crate::totals::{Latency, MetricSummary, Totals};
 pub use crate::views::{DatacenterFigures, GapView, RowsView};

@@ -67,7 +67,8 @@ pub fn selects_some_requests(threshold: &Threshold) -> bool {
 }
 
 /// Removes the tags from the name of a submetric, such as `http_reqs{status:200}`.
-fn without_tags(name: &str) -> &str {
+#[must_use]
+pub fn without_tags(name: &str) -> &str {
     name.split_once('{').map_or(name, |(metric, _tags)| metric.trim_end())
 }
 

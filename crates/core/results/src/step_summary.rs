@@ -15,6 +15,9 @@ use crate::totals::{Latency, MetricSummary, Totals};
 pub struct StepSummary {
     /// `workflow/step`.
     pub name: String,
+    /// True if it only prepares the load or cleans up after it, so that the totals leave it out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_preparation: bool,
     /// Request counts; iterations are not counted by step.
     pub totals: Totals,
     /// Time from the planned start to the end.

@@ -21,6 +21,7 @@ use crate::errors::ErrorSummary;
 use crate::generator::GeneratorView;
 use crate::load_limit::{Capacity, Ramp};
 use crate::number::millis;
+use crate::objection::Objection;
 use crate::servers::{Cause, ServerSummary};
 use crate::stages::StageView;
 use crate::standard_metrics::is_standard_metric;
@@ -60,12 +61,17 @@ pub struct Summary {
     /// The way in which the test stopped its job, if it did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub abort: Option<Abort>,
-    /// `broken` if a threshold failed; else `inconclusive` if the test did not take place as
+    /// `broken` if a threshold or a default limit failed; else `inconclusive` if the test did not take place as
     /// written.
     pub verdict: Verdict,
     /// The reason, if the verdict is inconclusive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inconclusive: Option<String>,
+    /// The reasons for which the run has not passed, apart from failed thresholds. Each has a `kind`.
+    /// Absent in results before 0.4.0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schemas", schemars(with = "Vec<hyperscale_model::opaque::Object>"))]
+    pub objections: Vec<Objection>,
     /// The reason, if a requested comparison with a baseline was not possible.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_compared: Option<String>,
@@ -76,7 +82,7 @@ pub struct Summary {
     /// with a code that `status` and `verdict` do not explain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tool_exit: Option<ToolExit>,
-    /// Number of failed requests that no threshold selects, if it is significant.
+    /// Failed requests that a release before 0.4.0 let pass, because no threshold selected them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unjudged_failures: Option<u64>,
     /// Steps that never started a request.
@@ -112,8 +118,11 @@ pub struct Summary {
     /// A description of the delay, if a datacenter sent its share later than the others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub apart: Option<String>,
-    /// All steps together.
+    /// All steps together, except for those of the preparation.
     pub totals: Totals,
+    /// The requests of `setup`, `teardown`, `each_vu`, and steps with `preparation: true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub preparation: Option<Totals>,
     /// The connections that the load has opened. Absent in results of earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connections: Option<ConnectionSummary>,
@@ -123,7 +132,7 @@ pub struct Summary {
     pub service_time_us: Latency,
     /// Delay of iterations: time from the planned to the actual start.
     pub lag_us: Latency,
-    /// Metrics of each datacenter. Their requests add up to the totals.
+    /// Metrics of each datacenter. Their requests add up to those of `totals` and `preparation`.
     #[serde(default)]
     pub datacenters: Vec<DatacenterFigures>,
     /// Metrics of each step.
@@ -198,7 +207,7 @@ pub struct SetupAndTeardown {
     pub setup_ms: u64,
     /// Duration of the teardown in milliseconds.
     pub teardown_ms: u64,
-    /// The requests of both, which the totals include.
+    /// The requests of both.
     pub requests: u64,
 }
 
@@ -306,7 +315,7 @@ impl Summary {
     #[must_use]
     pub fn of_metrics(input: MeasuredJob<'_>) -> Self {
         let MeasuredJob { plan, stats, .. } = input;
-        let steps = || stats.steps.iter().map(|(_, step)| step);
+        let steps = || steps_of_load(plan, stats);
         let latency = combined_times(steps(), |step| &step.latency);
         let service_time = combined_times(steps(), |step| &step.service_time);
 
@@ -337,7 +346,8 @@ impl Summary {
             script_warnings: script_warnings(stats),
 
             // What was measured.
-            totals: totals_of(stats),
+            totals: totals_of(plan, stats),
+            preparation: preparation_of(plan, stats),
             connections: Some(ConnectionSummary::of(plan, stats)),
             latency_us: Latency::of(&latency),
             service_time_us: Latency::of(&service_time),
@@ -355,6 +365,7 @@ impl Summary {
             // The analysis or a comparison fills these in.
             verdict: Verdict::NotEvaluated,
             inconclusive: None,
+            objections: Vec::new(),
             thresholds: Vec::new(),
             account: Vec::new(),
             partial: false,
@@ -400,7 +411,8 @@ impl Summary {
 }
 
 /// Says why a job ended early, if it did.
-fn describe_end(status: &EndStatus) -> Option<String> {
+#[must_use]
+pub fn describe_end(status: &EndStatus) -> Option<String> {
     match status {
         EndStatus::Failed { cause } => Some(cause.to_string()),
         EndStatus::Cancelled { by } => Some(stopped_by(by)),
@@ -421,9 +433,25 @@ fn script_warnings(stats: &Stats<Histogram>) -> Vec<String> {
     distinct.into_iter().map(str::to_owned).collect()
 }
 
-/// Adds up the counts of all steps.
+fn steps_of_load<'a>(
+    plan: &'a Plan,
+    stats: &'a Stats<Histogram>,
+) -> impl Iterator<Item = &'a StepStats<Histogram>> {
+    let of_load = stats.steps.iter().filter(|(index, _)| !plan.names().is_preparation(*index));
+    of_load.map(|(_, step)| step)
+}
+
+fn preparation_of(plan: &Plan, stats: &Stats<Histogram>) -> Option<Totals> {
+    let mut totals = None;
+    for (_, step) in stats.steps.iter().filter(|(index, _)| plan.names().is_preparation(*index)) {
+        totals.get_or_insert_with(Totals::default).add(step);
+    }
+    totals
+}
+
+/// Adds up the counts of all steps that are part of the load.
 #[must_use]
-pub fn totals_of(stats: &Stats<Histogram>) -> Totals {
+pub fn totals_of(plan: &Plan, stats: &Stats<Histogram>) -> Totals {
     let mut totals = Totals {
         iterations: stats.iterations,
         iterations_cut: stats.iterations_cut,
@@ -433,7 +461,7 @@ pub fn totals_of(stats: &Stats<Histogram>) -> Totals {
         ..Totals::default()
     };
     totals.add(&StepStats::default()); // Lists every outcome, even with a count of 0.
-    stats.steps.iter().for_each(|(_, step)| totals.add(step));
+    steps_of_load(plan, stats).for_each(|step| totals.add(step));
     totals
 }
 
@@ -451,6 +479,7 @@ pub fn steps_of(
 
         StepSummary {
             name: plan.names().step_or_part(index, part),
+            is_preparation: plan.names().is_preparation(index),
             totals,
             latency_us: Latency::of(&step.latency),
             service_time_us: Latency::of(&step.service_time),

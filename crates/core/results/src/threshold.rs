@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{Aggregate, BuiltIn, Comparison, Source};
-use hyperscale_plan::{DatacenterFilter, FlowMetric, Plan, Threshold, Unit};
+use hyperscale_plan::units::show_duration;
+use hyperscale_plan::{DatacenterFilter, Threshold, Unit};
 use serde::{Deserialize, Serialize};
 
 use crate::format::job_time;
@@ -12,7 +13,7 @@ use crate::standard_metrics::{is_response_time, is_script_failure_rate};
 use crate::step_summary::StepSummary;
 
 /// The state of a threshold.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct ThresholdView {
     /// The expression as written in the test, or a sentence if `is_about_load` is true.
@@ -24,7 +25,7 @@ pub struct ThresholdView {
     /// True if `expression` is the reason for which the run's client has failed it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_from_client: bool,
-    /// True if Hyperscale has added the threshold. It can fail a test, but cannot make it pass.
+    /// True if a release before 0.4.0 has added the threshold. It could not make a test pass.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_implicit: bool,
     /// Scope, such as the step `shop/pay`; empty if it applies to the whole job.
@@ -38,11 +39,18 @@ pub struct ThresholdView {
     /// True if it is inconclusive because of an estimate of what users would have seen.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_failing_estimate: bool,
-    /// A problem that a script's threshold ignores, as it does in k6.
+    /// A problem that a release before 0.4.0 has ignored, as k6 does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
     /// Measured value.
     pub value: Option<f64>,
+    /// Present if `value` covers only the successful requests, which fail the threshold. This is the
+    /// value of all requests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value_with_failures: Option<f64>,
+    /// For a threshold with `every`, the periods in which it failed. `value` is that of the worst one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failed_periods: Vec<FailedPeriod>,
     /// True if nothing was measured, and `value` is only the 0 that k6 assumes in that case.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_value_assumed: bool,
@@ -54,25 +62,23 @@ pub struct ThresholdView {
     pub broken_since_ms: Option<u64>,
 }
 
+/// One of the periods into which `every` divides a test.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
+pub struct FailedPeriod {
+    /// Start, in milliseconds of test time.
+    pub from_ms: u64,
+    /// End, in milliseconds of test time.
+    pub to_ms: u64,
+    /// The value in this period.
+    pub value: Option<f64>,
+}
+
 impl ThresholdView {
     /// A failed pseudo-threshold that describes a problem with the load itself.
     #[must_use]
-    pub const fn of_load(sentence: String) -> Self {
-        Self {
-            expression: sentence,
-            is_about_load: true,
-            is_from_client: false,
-            is_implicit: false,
-            scope: String::new(),
-            passed: false,
-            not_judged: None,
-            warning: None,
-            value: None,
-            is_value_assumed: false,
-            has_failing_estimate: false,
-            unit: Unit::NONE,
-            broken_since_ms: None,
-        }
+    pub fn of_load(sentence: String) -> Self {
+        Self { expression: sentence, is_about_load: true, ..Self::default() }
     }
 
     /// Whether the threshold has neither passed nor is inconclusive.
@@ -86,39 +92,6 @@ impl ThresholdView {
     pub fn label(&self) -> String {
         label(&self.expression, &self.scope)
     }
-}
-
-/// Whether a threshold is the limit on failed iterations that the compiler adds to a test.
-#[must_use]
-pub fn is_implicit_threshold(threshold: &Threshold) -> bool {
-    let (tag, _) = FlowMetric::ENDED_BY_REQUEST;
-    threshold.metric == FlowMetric::FailedIterations.name()
-        && threshold.uses_k6_rules
-        && threshold.filter.tags.contains_key(tag)
-}
-
-/// Whether the threshold at `index` is one that Hyperscale adds to a locustfile, to fail the test
-/// if an earlier threshold selects a name that no request has.
-#[must_use]
-pub fn is_request_name_guard(plan: &Plan, index: usize) -> bool {
-    let guard = plan.thresholds.get(index);
-    let Some(name) = guard.and_then(|guard| required_request_name(&guard.expression)) else {
-        return false;
-    };
-
-    let is_locustfile = plan.workflows.iter().any(|workflow| workflow.locust().is_some());
-    let is_selected_earlier = plan.thresholds[..index]
-        .iter()
-        .filter_map(|earlier| earlier.filter.tags.get("name"))
-        .flatten()
-        .any(|selected| selected.trim_start_matches('!') == name);
-    is_locustfile && is_selected_earlier
-}
-
-/// Returns the name in an expression of the form `requests.count{name=NAME} > 0`.
-#[must_use]
-pub fn required_request_name(expression: &str) -> Option<&str> {
-    expression.strip_prefix("requests.count{name=")?.strip_suffix("} > 0")
 }
 
 /// A threshold's condition with its scope, for messages.
@@ -163,13 +136,12 @@ pub fn threshold_scope(threshold: &Threshold) -> String {
         describe_filter("server ", filter.server.as_deref().unwrap_or_default()),
         datacenters,
         during,
+        threshold.every.map(|period| format!("every {}", show_duration(period))),
         after,
     ];
 
-    // This tag marks iterations that a failed request ended. It is internal: only implicit
-    // thresholds, which the user has not written, have it.
-    let tags = filter.tags.iter().filter(|(name, _)| *name != FlowMetric::ENDED_BY_REQUEST.0);
-    let tags = tags.map(|(name, values)| describe_filter(&format!("{name} "), values));
+    let tags =
+        filter.tags.iter().map(|(name, values)| describe_filter(&format!("{name} "), values));
     parts.into_iter().chain(tags).flatten().collect::<Vec<_>>().join("; ")
 }
 
@@ -185,7 +157,7 @@ pub fn metric_label(threshold: &Threshold) -> String {
     let metric = if metric == "failed" { "the error rate threshold" } else { metric };
     match threshold_scope(threshold) {
         scope if scope.is_empty() => metric.to_owned(),
-        scope if scope.starts_with("from +") || scope.starts_with("after +") => {
+        scope if ["from +", "after +", "every "].iter().any(|word| scope.starts_with(word)) => {
             format!("{metric} {scope}")
         }
         scope => format!("{metric} of {scope}"),
@@ -244,7 +216,7 @@ pub fn covers_step(threshold: &Threshold, name: &str) -> bool {
 #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
 pub fn is_failed_by_step(threshold: &Threshold, step: &StepSummary) -> bool {
     let StepSummary { name, totals, latency_us, .. } = step;
-    if !covers_step(threshold, name) {
+    if !covers_step(threshold, name) || (step.is_preparation && threshold.filter.step.is_empty()) {
         return false;
     }
     if is_about_failures(threshold) {

@@ -173,7 +173,7 @@ impl MetricSummary {
             None if plan.policies.names_requests_at_run_time => {
                 self.name == LOCUST_REQUESTS && !self.tags.is_empty()
             }
-            None => !self.is_built_in(),
+            None => !self.is_built_in() && !is_only_for_verdict(plan, &self.name),
             Some(FlowMetric::IterationDuration) => self.tags.is_empty(),
             // The merged duration of different groups is meaningless.
             Some(FlowMetric::GroupDuration) => !self.tags.is_empty(),
@@ -190,6 +190,14 @@ impl MetricSummary {
     pub fn is_built_in(&self) -> bool {
         BuiltIn::named(&self.name).is_some()
     }
+}
+
+/// Whether a script records a submetric only to evaluate a threshold without its failed requests.
+fn is_only_for_verdict(plan: &Plan, metric: &str) -> bool {
+    let mut measured = plan.thresholds.iter().map(|threshold| threshold.metric.as_str());
+    metric.ends_with(",expected_response:true}")
+        && plan.metrics.iter().all(|watched| watched.name != metric)
+        && measured.all(|name| name != metric)
 }
 
 /// Whether a tag of this metric names a group, a loop, a failure reason, or a request. Even a

@@ -23,7 +23,6 @@ use crate::error::HostCallError;
 use crate::source::Source;
 
 /// Metric that counts exceptions.
-const ERRORS_METRIC: &str = "script_errors";
 /// Metric that counts calls of `exec.test.fail()`.
 const TEST_FAILED_METRIC: &str = "test_failed";
 
@@ -161,7 +160,7 @@ impl VuHost {
     pub(crate) fn count_error(&self, thrown: &Thrown) {
         let location = thrown.stack.first().map_or(String::new(), |call| format!(" at {call}"));
         let text = self.run.redactor().mask(&format!("{}{location}", thrown.message));
-        if self.count_message(ERRORS_METRIC, &text) {
+        if self.count_message(hyperscale_plan::SCRIPT_ERRORS, &text) {
             self.run.log(&self.run.redactor().mask(&format!("error: {thrown}")));
         }
     }

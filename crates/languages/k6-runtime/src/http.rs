@@ -14,7 +14,7 @@ use std::time::Duration;
 use hyperscale_engine::{Vu, exchange};
 use hyperscale_net::clock;
 use hyperscale_plan::{Load, Workflow};
-use hyperscale_protocol_http::{IdleLimits, UrlAuth};
+use hyperscale_protocol_http::{IdleLimits, PreparedCall, UrlAuth};
 use hyperscale_script::{Difference, HttpOptions, HttpRequest, HttpResponse, Reply};
 use tokio::task::yield_now;
 
@@ -207,7 +207,7 @@ async fn send_with_redirects(
         }
     };
 
-    let mut is_first_hop = true;
+    let mut first_hop: Option<Rc<PreparedCall>> = None;
     let mut time_left = params.timeout.unwrap_or(DEFAULT_TIMEOUT);
     let mut redirects_left =
         params.redirects.or(op.source.settings.max_redirects).unwrap_or(DEFAULT_MAX_REDIRECTS);
@@ -215,7 +215,9 @@ async fn send_with_redirects(
         // Only calls of other protocols lack a method and a URL.
         let (method, url) = ready.method_and_url().unwrap_or_default();
         // `exchange` sends the request through the engine, and the caller evaluates the response.
-        let caller = HopCaller::new(Hop { url, method, params }, step, time_left, host);
+        let mut caller = HopCaller::new(Hop { url, method, params }, step, time_left, host);
+        caller.redirected_from = first_hop.as_deref();
+        caller.follows_redirects = redirects_left > 0;
         let (result, measurements) = exchange(vu, &ready, &caller).await;
         time_left = time_left.saturating_sub(measurements.duration);
 
@@ -229,6 +231,7 @@ async fn send_with_redirects(
         };
 
         // Metrics belong to the time window in which their request was due.
+        let is_first_hop = first_hop.is_none();
         let url = if is_first_hop { reported_url(&mut request.url, url, host) } else { url };
         let due = measurements.due.unwrap_or_else(clock::now);
         let mut response = host.run.in_window_of(due, || {
@@ -245,8 +248,7 @@ async fn send_with_redirects(
                 // k6 does not repeat a `Cookie` header of the script. The cookies of the parameters
                 // are repeated, unless a redirect to another origin has removed the header.
                 next.replace_cookies(param_cookies(params).join("; "));
-                ready = Rc::new(next);
-                is_first_hop = false;
+                first_hop.get_or_insert(std::mem::replace(&mut ready, Rc::new(next)));
                 redirects_left -= 1;
                 continue;
             }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use hyperscale_engine::sample_unit;
 use hyperscale_metrics::{
     MetricKind, Recorder, SampleMetric, SampleUnit, SeriesIndex, SeriesKey, Unit, series_of_script,
+    successes_of_script_metric,
 };
 use hyperscale_plan::limits::METRICS_MAX;
 use hyperscale_plan::{Plan, Secrets};
@@ -26,6 +27,7 @@ const NAME_BYTES_MAX: usize = 300;
 /// Only gauges use the time of a value, so the clock is not read for others.
 const ANY_TIME: Duration = Duration::ZERO;
 
+const RESPONSE_TIMES: [&str; 2] = ["http_req_duration", "http_req_waiting"];
 /// The submetric that exists even without a threshold.
 const DEFAULT_SUBMETRIC: &str = "http_req_duration{expected_response:true}";
 
@@ -96,7 +98,18 @@ impl Meters {
         let in_thresholds = plan.thresholds.iter().map(|threshold| threshold.metric.as_str());
         // These include the entries of the option `thresholds` that have no conditions.
         let in_metrics = plan.metrics.iter().map(|metric| metric.name.as_str());
-        let named = in_thresholds.chain(in_metrics).chain([DEFAULT_SUBMETRIC]);
+        // A threshold on a response time must also pass without the failed requests.
+        let has_default_limits = !plan.policies.fails_only_by_thresholds;
+        let of_successes: Vec<String> = in_thresholds
+            .clone()
+            .filter(|metric| {
+                has_default_limits && RESPONSE_TIMES.iter().any(|name| metric.starts_with(name))
+            })
+            .filter_map(successes_of_script_metric)
+            .collect();
+
+        let named = in_thresholds.chain(in_metrics).chain(of_successes.iter().map(String::as_str));
+        let named = named.chain([DEFAULT_SUBMETRIC]);
         let mut submetrics: Vec<_> = named.filter_map(parse_submetric).collect();
         submetrics.sort();
         submetrics.dedup();

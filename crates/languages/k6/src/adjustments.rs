@@ -1,7 +1,7 @@
 //! What `--workflow`, `--threshold`, and `--smoke` of `hyperscale run` change in a script.
 
 use hyperscale_metrics::{Aggregate, BuiltIn, Comparison, Threshold};
-use hyperscale_plan::{InvalidPlan, Plan, asks_for_load};
+use hyperscale_plan::{InvalidPlan, Plan, SCRIPT_ERRORS, asks_for_load};
 use hyperscale_yaml::{ThresholdError, built_in_threshold};
 use serde_json::{Value, json};
 
@@ -158,17 +158,17 @@ impl Script {
     pub fn smoke_thresholds(&self) -> Vec<Threshold> {
         let equal = Comparison::Equal;
         let mut all = vec![Threshold {
-            metric: "script_errors".to_owned(),
+            metric: SCRIPT_ERRORS.to_owned(),
             starts_at_zero: true,
             ..Threshold::of(BuiltIn::Failed, Aggregate::Count, equal, 0.0, "script_errors == 0")
         }];
 
-        // Under k6's rules this threshold passes without checks, but the summary then has a
-        // warning.
+        // The script may have no checks after all, so this threshold needs no data.
         let may_check = |code: &str| ["check", "expect"].iter().any(|word| code.contains(word));
         if self.bundle.modules.values().any(|module| may_check(&module.code)) {
             all.push(Threshold {
                 uses_k6_rules: true,
+                starts_at_zero: true,
                 ..Threshold::of(BuiltIn::Checks, Aggregate::Share, equal, 1.0, "checks: rate==1")
             });
         }

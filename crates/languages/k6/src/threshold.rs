@@ -250,6 +250,7 @@ fn parse_threshold(
         after: abort_delay,
         // The threshold covers the whole test, and need not fail for a while before it aborts.
         during: None,
+        every: None,
         for_at_least: Duration::ZERO,
         // k6 evaluates a threshold regardless of the sample size. Missing data counts as 0 only at
         // the end of the test, and a `Rate` metric without data always passes.

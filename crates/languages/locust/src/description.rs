@@ -8,10 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::launch::Launch;
 
-/// The exit code by which Locust tells `hyperscale run` that requests have failed. It is unusual,
-/// so that it differs from the codes that locustfiles set.
-pub const EXIT_CODE_OF_FAILURES: u8 = 199;
-
 /// The settings that Locust has no flags for.
 #[derive(Debug, Clone, Serialize)]
 pub struct RunSettings {
@@ -19,8 +15,6 @@ pub struct RunSettings {
     pub processes: Option<u32>,
     /// Whether `processes` is only a default, so that a file that needs a single process gets one.
     pub may_use_one_process: bool,
-    /// Replaces `--exit-code-on-error`, unless that is 0 or the command line is Locust's own.
-    pub exit_code_of_failures: u8,
     /// Whether the first process stays until the end of the test.
     pub has_coordinator: bool,
     /// Whether the job compares two builds. Each needs processes that import the file themselves.

@@ -26,7 +26,7 @@ mod statistics_gap;
 
 use hyperscale_system::{UnixOnly, require_unix};
 
-pub use crate::description::{Description, EXIT_CODE_OF_FAILURES, LiveControl, Pace, RunSettings};
+pub use crate::description::{Description, LiveControl, Pace, RunSettings};
 pub use crate::first_process::{FirstProcess, Invocation, LoadError, Mode, Options};
 pub use crate::fork_server::ForkServer;
 pub use crate::interpreter::{InterpreterError, check_interpreter, has_interpreter};

@@ -167,14 +167,7 @@ fn generate_test_file(
         return Err(PlanError::NoUsers);
     }
 
-    // Only the run can show that a request name is misspelled, and the test must not pass then.
     let names = request_names(options.thresholds)?;
-    let mut thresholds = options.thresholds.to_vec();
-    for name in &names {
-        // `required_request_name` recognizes this exact text, so that the report can explain it.
-        thresholds.push(format!("requests.count{{{NAME_TAG}={name}}} > 0"));
-    }
-
     let steps = placeholders(&names);
     let graceful_stop = duration_text(test.stop_seconds);
     let mut workflows = Map::new();
@@ -192,7 +185,7 @@ fn generate_test_file(
         "defaults": { "http": { "version": "1.1" } },
         "run": { "deadline": duration_text(test.seconds + DEADLINE_MARGIN_S) },
         "workflows": workflows,
-        "thresholds": thresholds,
+        "thresholds": options.thresholds,
     });
     Ok(GeneratedFile { content, classes })
 }
@@ -315,8 +308,8 @@ fn request_names(thresholds: &[String]) -> Result<BTreeSet<&str>, PlanError> {
     Ok(names)
 }
 
-/// A step for all requests, and one for each name. The last step stands for exceptions, which fail
-/// the test as `assert` does.
+/// A step for all requests, and one for each name. The last step stands for exceptions, so that
+/// thresholds can select failed iterations.
 fn placeholders(names: &BTreeSet<&str>) -> Value {
     let request =
         |name: String, tags| json!({ "name": name, "get": "http://localhost/", "tags": tags });

@@ -29,7 +29,7 @@ const MODULES: &[(&str, &str)] = modules!(
     "__init__" "blocking" "boot" "client" "config_files" "coordinator" "dependencies" "description"
     "direct"
     "director" "environments" "errors" "failures" "fast_path" "files" "first" "fork_hazards" "fork_server"
-    "frames" "guard" "indexes" "install" "job" "keyboard" "link" "local_post" "options"
+    "frames" "guard" "indexes" "install" "job" "keyboard" "link" "local_post" "lost_workers" "options"
     "own_verdict" "package" "patches"
     "planned_shape" "post" "python_clients" "recording" "redirects" "replaced_hosts" "responses"
     "runners" "schedule"

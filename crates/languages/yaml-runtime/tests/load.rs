@@ -231,6 +231,7 @@ fn plan(load: Load, steps: Vec<Step>) -> Plan {
     let workflow =
         Workflow { load, steps, graceful_stop: SECOND, ..hyperscale_testkit::workflow("main") };
     let name = |step| StepName {
+        is_preparation: false,
         workflow: WorkflowIndex(0),
         name: format!("main/{step}"),
         tags: Default::default(),

@@ -55,6 +55,7 @@ mod on_error;
 mod outputs;
 mod overrides;
 mod pause;
+mod preparation;
 mod proxy;
 mod publish;
 mod rendezvous;

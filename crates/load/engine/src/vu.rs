@@ -15,6 +15,7 @@ pub(crate) mod exchange;
 pub(crate) mod helpers;
 pub(crate) mod in_flight;
 pub(crate) mod lifecycle;
+mod login_page;
 mod on_error;
 mod pacing;
 mod prerequisite;

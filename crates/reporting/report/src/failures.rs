@@ -6,9 +6,6 @@ use std::collections::BTreeMap;
 use hyperscale_metrics::{FlowMetric, Values};
 use hyperscale_results::{JobResult, plain, pluralize};
 
-/// The counter of a script's uncaught exceptions.
-pub(crate) const SCRIPT_ERRORS: &str = "script_errors";
-
 /// How often something has happened in a workflow for one reason.
 pub(crate) struct ReasonCount<'a> {
     pub(crate) workflow: &'a str,
@@ -46,7 +43,7 @@ pub(crate) fn flow_counts(result: &JobResult, metric: FlowMetric) -> Vec<ReasonC
 }
 
 pub(crate) fn exception_counts(result: &JobResult) -> Vec<ReasonCount<'_>> {
-    counts_by_tag(result, SCRIPT_ERRORS, "error")
+    counts_by_tag(result, hyperscale_plan::SCRIPT_ERRORS, "error")
 }
 
 /// The sums of a counter by workflow and by the value of a tag, the largest first.

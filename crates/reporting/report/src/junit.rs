@@ -4,7 +4,7 @@ use hyperscale_charset::markup::Escaping;
 use hyperscale_model::Verdict;
 use hyperscale_results::{CheckSummary, JobResult, Summary, ThresholdView, count, share};
 
-use crate::headline::{headline, uncovered_failures_text};
+use crate::headline::headline;
 use crate::view::notes::notes;
 use crate::view::stages::stage_table;
 use crate::view::thresholds::threshold_value;
@@ -326,7 +326,6 @@ fn output_lines(result: &JobResult) -> Vec<String> {
     }
 
     lines.extend(summary_warnings(result));
-    lines.extend(uncovered_failures_text(summary));
     if succeeds_despite_verdict(summary) {
         lines.push(headline(summary));
     }

@@ -49,6 +49,7 @@ pub fn markdown(result: &JobResult) -> String {
     parts.extend(
         [
             &view.steps,
+            &view.preparation,
             &view.stages,
             &view.errors,
             &view.iteration_errors,

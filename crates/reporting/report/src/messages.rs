@@ -6,7 +6,6 @@ use hyperscale_results::{ChartPlan, ChartWindow, JobResult};
 use serde_json::{Value, json};
 
 use crate::chart_order::OrderedCharts;
-use crate::headline::{load_caveats, uncovered_failures_text};
 use crate::metric_charts::metric_charts;
 use crate::view::ReportView;
 use crate::view::notes::rows_text;
@@ -40,29 +39,21 @@ fn texts(result: &JobResult) -> Value {
     let summary = &result.summary;
     let report = ReportView::of(result);
 
-    // The page renders `report`. Other clients of the API may read `metrics`, `notes`, and
-    // `caveats`.
+    // The page renders `report`. Other clients of the API may read `metrics` and `notes`.
     // `is_listed` leaves out the metrics that have their own sections, such as built-in ones.
     let listed = summary.metrics.iter().filter(|metric| metric.is_listed(&result.plan));
     // `summary.rows` says how many unique rows of each data source were sent and are left.
     let metrics: Vec<String> =
         listed.map(metric_text).chain(summary.rows.iter().map(rows_text)).collect();
-    let notes = report
-        .notes
-        .iter()
-        .chain(&report.warnings)
-        .cloned()
-        .chain(uncovered_failures_text(summary));
-    let notes: Vec<String> = notes.map(|note| note + ".").collect();
+    let notes: Vec<String> =
+        report.notes.iter().chain(&report.warnings).map(|note| format!("{note}.")).collect();
 
-    // Caveats say where much of the load did not do what the test describes. `target` has the
-    // metrics that were scraped from the target, `own` has charts of the test's metrics, and `idle`
+    // `target` has the metrics that were scraped from the target, `own` has charts of the test's metrics, and `idle`
     // has the times in which the job waited or was paused.
     json!({
         "report": report,
         "metrics": metrics,
         "notes": notes,
-        "caveats": load_caveats(summary),
         "target": result.target_metrics.as_ref().map(|metrics| OrderedCharts::of(metrics, &summary.claims)),
         "own": metric_charts(result).as_ref().map(|metrics| OrderedCharts::of(metrics, &[])),
         "idle": result.idle,

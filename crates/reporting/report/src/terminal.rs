@@ -77,6 +77,7 @@ fn lay_out(result: &JobResult, wrapping: Wrapping) -> String {
     write_thresholds(&mut screen, &view.thresholds);
     write_totals(&mut screen, &view);
     write_table(&mut screen, &view.steps, usize::MAX);
+    write_table(&mut screen, &view.preparation, ROWS_MAX);
     write_table(&mut screen, &view.stages, usize::MAX);
     write_table(&mut screen, &view.errors, ROWS_MAX);
     write_table(&mut screen, &view.iteration_errors, ROWS_MAX);

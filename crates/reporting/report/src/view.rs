@@ -50,6 +50,8 @@ pub struct ReportView {
     pub(crate) totals: Vec<Item>,
     pub(crate) thresholds: Vec<ThresholdRow>,
     pub(crate) steps: Table,
+    /// The steps that the totals leave out.
+    pub(crate) preparation: Table,
     pub(crate) stages: Table,
     /// One line for each server of the target whose metrics were read.
     pub(crate) servers: Vec<String>,
@@ -90,6 +92,10 @@ impl ReportView {
             totals.extend(key_metrics.extract_if(.., |item| item.label == totals::PEAK_VUS));
         }
 
+        let steps = Vec::from_iter(measured.steps.iter().filter(|step| !step.is_preparation));
+        // Most of the preparation precedes the end of a warm-up.
+        let preparation = Vec::from_iter(summary.steps.iter().filter(|step| step.is_preparation));
+
         Self {
             name: plain(&summary.name),
             tested: summary.test.as_ref().map(tested).unwrap_or_default(),
@@ -97,7 +103,8 @@ impl ReportView {
             key_metrics,
             totals,
             thresholds: thresholds::rows(&summary.thresholds, &headline, summary.load_started_ms),
-            steps: statistics::step_table(result, measured.steps),
+            steps: statistics::step_table(result, "Steps", &steps),
+            preparation: statistics::step_table(result, "Preparation", &preparation),
             stages: stages::stage_table(&summary.stages),
             servers: servers::server_lines(&summary.servers),
             statements: servers::statement_table(&summary.servers),

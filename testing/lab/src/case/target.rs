@@ -151,6 +151,8 @@ pub enum Effect {
     HangAfterHeaders,
     Reset,
     Truncate,
+    /// The response redirects to the page for signing in.
+    SignOut,
     /// The response has the status 200, but wrong content.
     Flaw(Flaw),
 }

@@ -11,6 +11,7 @@ pub mod paths {
     pub const TEARDOWN: &str = "teardown";
     pub const LOGIN: &str = "login";
     pub const LOGOUT: &str = "logout";
+    pub const SIGN_IN: &str = "signin";
     pub const TOKEN: &str = "token";
 
     /// The log has these for a chat: its handshake, each message, its broadcast, and the end.

@@ -18,7 +18,7 @@ const IDENTITY: Rule = Rule::strict("failover: the numbers of VUs and workers st
 const ACCOUNT: Rule = Rule::strict("account: it has the load of the test and of the log");
 
 /// The default of `run.max_missing`.
-const MAX_MISSING: f64 = 0.1;
+const MAX_MISSING: f64 = 0.01;
 /// Moved VUs finish their iterations before they start elsewhere, so even a drain interrupts them.
 const HANDOVER_MAX: f64 = 2.0;
 /// A load has resumed if it has sent anything before this last part of its duration.

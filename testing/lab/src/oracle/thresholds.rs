@@ -6,7 +6,7 @@ use super::requests::{Repeats, Request, requests_of, slack_of};
 use super::samples::{Expectation, Sample, evaluate, has_data, hits};
 use super::span::{Fact, Span};
 use super::waits::Waits;
-use crate::case::{Aggregate, Case, Metric, Threshold, paths};
+use crate::case::{Aggregate, Case, Language, Metric, Threshold, paths};
 use crate::log::{Entry, Log};
 
 pub(super) struct Thresholds<'a> {
@@ -64,6 +64,11 @@ impl<'a> Thresholds<'a> {
         let repeats = if is_error_rate { Repeats::Joined } else { Repeats::Separate };
         let mut requests = requests_of(self.case, self.log, repeats);
         requests.retain(|request| threshold.scope.selects(request.workflow, &request.step));
+        // Only in a YAML test does Hyperscale know which requests prepare a VU.
+        if self.case.language == Language::Yaml {
+            let preparation = [paths::LOGIN, paths::CONNECT, paths::CLOSE];
+            requests.retain(|request| !preparation.contains(&request.step.name.as_str()));
+        }
 
         let of_requests = requests.iter().flat_map(|request| self.samples_of(request, threshold));
         match threshold.metric {

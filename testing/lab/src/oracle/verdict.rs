@@ -1,8 +1,9 @@
 //! Compares the verdict and the result of each threshold with what the log expects.
 //!
 //! A test must not pass if a threshold clearly fails, or if clearly too much load is missing. It
-//! must pass if all thresholds clearly pass and nothing suggests missing load.
+//! must pass if all thresholds and the default limits clearly pass, and nothing suggests missing load.
 
+use super::defaults::meets_default_limits;
 use super::outputs::{Evidence, ThresholdResult, Verdict};
 use super::review::{Review, Rule};
 use super::samples::{Expectation, SPARE};
@@ -56,7 +57,10 @@ pub(super) fn check(evidence: &Evidence<'_>, review: &mut Review) {
         review.expect(WRONG_PASS, !summary.has_passed(), || {
             format!("the log expects {expectations:?}")
         });
-    } else if has_sent_load && expectations.iter().all(|each| *each == Expectation::Passes) {
+    } else if has_sent_load
+        && meets_default_limits(case, log)
+        && expectations.iter().all(|each| *each == Expectation::Passes)
+    {
         review.expect(WRONG_FAILURE, summary.has_passed(), || summary.describe_verdict());
     }
     if case.is_healthy() {

@@ -9,7 +9,7 @@ use crate::log::{Entry, Log};
 /// An attempt is overdue if it takes this many seconds, and this multiple of its usual time.
 const OVERDUE_SECONDS: f64 = 1.8;
 const OVERDUE_FACTOR: f64 = 4.0;
-/// Twice the default of `max_missing`.
+/// Far above the default of `max_missing`, because the log only estimates the lost load.
 const CLEARLY_MISSING: f64 = 0.2;
 
 /// A fraction of the looping VUs that waits for a time.

@@ -195,6 +195,7 @@ impl Behavior {
             }
             Effect::Hang => reply.delay = f64::INFINITY,
             Effect::HangAfterHeaders => reply.ending = Ending::OnlyHead,
+            Effect::SignOut => reply.status = 302,
             Effect::Reset => reply.ending = Ending::Reset,
             Effect::Truncate => reply.ending = Ending::Truncated,
             Effect::Flaw(flaw) => reply.flaw = Some(flaw.clone()),

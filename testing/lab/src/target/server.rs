@@ -8,6 +8,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::{Connection, Ending, Request, RunningTarget, chat};
+use crate::case::paths;
 use crate::log::Outcome;
 
 /// The bytes of a body that a truncated response still has.
@@ -63,8 +64,13 @@ async fn serve_requests(
         }
 
         let body = target.state().behavior.body(&request.path, id, &reply);
+        let location = if reply.status == 302 {
+            format!("location: /{}\r\n", paths::SIGN_IN)
+        } else {
+            String::new()
+        };
         let head = format!(
-            "HTTP/1.1 {} Status\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n",
+            "HTTP/1.1 {} Status\r\n{location}content-type: application/json\r\ncontent-length: {}\r\n\r\n",
             reply.status,
             body.len()
         );

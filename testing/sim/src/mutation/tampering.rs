@@ -8,14 +8,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hyperscale_analysis::{max_missing, verdict};
+use hyperscale_analysis::verdict;
 use hyperscale_metrics::{LoadCause, SparseHistogram, Stats, WindowStats};
 use hyperscale_model::{
     AttemptId, DeltaSeq, EndStatus, Fence, JobId, NodeId, PartId, ProgressSeq, SlowWork, Time,
     Verdict,
 };
 use hyperscale_plan::{ScaleLevel, Slice, Supply};
-use hyperscale_results::JobResult;
+use hyperscale_results::{JobResult, Objection};
 use hyperscale_wire::{
     Assignment, AttemptHistory, AttemptPhase, BetweenPeers, DatacenterStatus, GateToGate,
     GateToManager, InheritedProgress, ManagerToGate, ManagerToWorker, Message, PartReport,
@@ -498,7 +498,9 @@ pub(crate) fn verdict_under(mutation: Option<Mutation>, result: &JobResult) -> V
     for threshold in &mut thresholds {
         threshold.passed |= threshold.not_judged.take_if(|why| why.contains(ignored)).is_some();
     }
-    verdict(&thresholds, &summary.account, None, max_missing(&result.plan)).0
+    let mut objections = summary.objections.clone();
+    objections.retain(|objection| !matches!(objection, Objection::Threshold { .. }));
+    verdict(&thresholds, &objections).0
 }
 
 /// The tests as the cluster gets them. The oracle keeps the original ones.

@@ -208,6 +208,7 @@ fn draw_workflow(random: &mut SplitMix, index: usize, steps: &mut Vec<StepName>)
     // The modeled engine sends one request per iteration for each of these names.
     for step in 0..between(random, 1, 2) {
         steps.push(StepName {
+            is_preparation: false,
             workflow: WorkflowIndex(number),
             name: format!("{name}/s{step}"),
             tags: Default::default(),
@@ -347,6 +348,7 @@ pub(crate) fn add_unique_rows(plan: &mut Plan, rows: u64, on_end: OnEnd) -> Byte
     let lines: String = (0..rows).map(|row| format!("[{index},{row}]\n")).collect();
     let blob: Bytes = lines.into_bytes().into();
 
+    plan.policies.ends_with_rows = true;
     plan.data.push(DataSource {
         name: format!("d{index}"),
         blob: hyperscale_model::BlobHash::of(&blob),

@@ -47,7 +47,12 @@ fn add_setup(plan: &mut Plan) {
 /// Appends a workflow that sends one request per iteration.
 pub(crate) fn add_workflow(plan: &mut Plan, workflow: Workflow) {
     let name = format!("{}/s", workflow.name);
-    plan.steps.push(StepName { workflow: next_index(plan), name, tags: Default::default() });
+    plan.steps.push(StepName {
+        workflow: next_index(plan),
+        name,
+        tags: Default::default(),
+        is_preparation: false,
+    });
     plan.workflows.push(workflow);
 }
 

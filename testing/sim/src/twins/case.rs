@@ -135,7 +135,12 @@ impl Case {
         for number in 0..requests {
             let step = StepIndex(u16::try_from(self.plan.steps.len()).unwrap_or(0));
             let name = format!("{name}/s{number}");
-            self.plan.steps.push(StepName { workflow, name, tags: Default::default() });
+            self.plan.steps.push(StepName {
+                workflow,
+                name,
+                tags: Default::default(),
+                is_preparation: false,
+            });
             steps.push(request_step(step));
         }
 

@@ -52,7 +52,13 @@ pub fn adds_up(summary: &Value) {
         assert!(causes.iter().all(|it| it["cause"] != "unexplained"), "{}", context());
         assert!(of("repeated") == 0.0 || summary["partial"] == true, "{}", context());
     }
-    let iterations: u64 = accounts.iter().map(|it| it["iterations"].as_u64().unwrap()).sum();
+    // The totals of a test file leave out its setup and its teardown.
+    let is_load = |account: &&Value| {
+        summary["setup_and_teardown"].is_null()
+            || !matches!(account["workflow"].as_str(), Some("setup" | "teardown"))
+    };
+    let iterations: u64 =
+        accounts.iter().filter(is_load).map(|it| it["iterations"].as_u64().unwrap()).sum();
     let total = |name: &str| summary["totals"][name].as_u64().unwrap();
     let is_mixed = summary["account"].to_string().contains("earlier_release");
     assert!(

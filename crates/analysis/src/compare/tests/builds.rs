@@ -116,7 +116,7 @@ fn run_with_delays(
 
     let summary = &mut result.summary;
     (summary.verdict, summary.partial, summary.duration_ms) = (Verdict::Passed, false, 40_000);
-    summary.totals = totals_of(&totals);
+    summary.totals = totals_of(&result.plan, &totals);
     summary.steps = steps_of(&result.plan, &totals, |_| Duration::from_secs(40));
     summary.checks.clear();
     let scope = DatacenterMetrics { datacenter: "", stats: &totals, vus: 0 };

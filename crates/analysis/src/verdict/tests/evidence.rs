@@ -16,7 +16,6 @@ use hyperscale_plan::{Action, Plan, ScriptIndex, ScriptPart, ScriptStep, Slice};
 use crate::sample;
 use crate::verdict::assessment::{Assessment, Doubt};
 use crate::verdict::evidence::{DatacenterLoad, Evidence};
-use crate::verdict::failures::UnjudgedFailures;
 use crate::verdict::load::{SentLoad, VuStalls};
 
 const STEADY: &str = "{ rate: 10/s, duration: 100s }";
@@ -33,6 +32,7 @@ struct Job {
     plan: Plan,
     recorders: [Recorder; 2],
     sent: Vec<DatacenterLoad>,
+    generator_delay: Duration,
 }
 
 fn seconds(seconds: f64) -> Duration {
@@ -40,12 +40,14 @@ fn seconds(seconds: f64) -> Duration {
 }
 
 impl Job {
+    /// Unless `run` says otherwise, a tenth of the load may be missing.
     fn new(load: &str, threshold: &str, run: &str) -> Self {
+        let limit = if run.contains("max_missing") { "" } else { "max_missing: 10%," };
         let plan = sample::plan(&format!(
             "target: http://127.0.0.1
 metrics: {{ size: distribution, good: rate, errors: counter, depth: gauge }}
 thresholds: [{threshold}]
-run: {{ {run} }}
+run: {{ {limit} {run} }}
 workflows:
   w:
     load: {load}
@@ -72,7 +74,7 @@ workflows:
             }
         });
         let recorders = [(); 2].map(|()| Recorder::new(plan.steps.len(), plan.checks.len()));
-        Self { sent: sent.collect(), recorders, plan }
+        Self { sent: sent.collect(), recorders, plan, generator_delay: Duration::ZERO }
     }
 
     /// With 500 good requests of `a` in each datacenter.
@@ -178,8 +180,21 @@ workflows:
 
     fn assess(mut self) -> Assessment {
         let (parts, totals) = self.figures();
-        let evidence = Evidence { plan: &self.plan, totals: &totals, sent: &self.sent };
-        evidence.assess(&self.plan.thresholds[0], &scopes(&parts), seconds(100.0))
+        self.assess_figures(&parts, &totals)
+    }
+
+    fn assess_figures(
+        &self,
+        parts: &[Stats<SparseHistogram>],
+        totals: &Stats<SparseHistogram>,
+    ) -> Assessment {
+        let evidence = Evidence {
+            plan: &self.plan,
+            totals,
+            sent: &self.sent,
+            generator_delay: self.generator_delay,
+        };
+        evidence.assess(&self.plan.thresholds[0], &scopes(parts), seconds(100.0))
     }
 
     /// `held`, `failed`, or the reason why it is inconclusive.
@@ -203,10 +218,7 @@ fn scopes(parts: &[Stats<SparseHistogram>]) -> Vec<DatacenterMetrics<'_, SparseH
 /// Turns the plan into that of a script with the rules of k6.
 fn as_script(plan: &mut Plan) {
     plan.policies = hyperscale_plan::Policies {
-        passes_without_data: true,
-        ignores_unanswered: true,
         fails_only_by_thresholds: true,
-        excuses_generator_limits: true,
         time_base: hyperscale_plan::TimeBase::WholeTest,
         records_own_metrics: true,
         once_is_lifecycle: true,
@@ -424,7 +436,7 @@ fn missing_load_excuses_no_failure_but_explains_a_lack_of_data() {
 
     assert_eq!(lost(failing), "failed");
     assert_eq!(lost(Job::new(STEADY, P95, "")), "50.0 % of its load is missing: a worker was lost");
-    assert_eq!(Job::new(STEADY, P95, "").state(), "failed");
+    assert_eq!(Job::new(STEADY, P95, "").state(), "it has no data");
 }
 
 #[test]
@@ -611,8 +623,7 @@ fn undelivered_messages_could_have_taken_any_time() {
         let count = hyperscale_metrics::Values::Counter(hyperscale_metrics::Fixed::new(count));
         parts[0].unfinished.undelivered.push((key, count));
 
-        let evidence = Evidence { plan: &job.plan, totals: &totals, sent: &job.sent };
-        evidence.assess(&job.plan.thresholds[0], &scopes(&parts), seconds(100.0)).doubt
+        job.assess_figures(&parts, &totals).doubt
     };
 
     assert_eq!(doubt("size.p95 < 2", 5.0), None);
@@ -779,7 +790,7 @@ fn a_zero_count_is_not_judged_in_a_period_without_requests() {
     assert_eq!(state(Job::healthy, "failed.count == 0", "2s..4s"), "held");
     assert_eq!(state(Job::new, "failed.count == 0", "100s..110s"), "held");
     assert_eq!(state(Job::new, "dropped.count == 0", "2s..4s"), "held");
-    assert_eq!(state(Job::new, P95, "2s..4s"), "failed");
+    assert_eq!(state(Job::new, P95, "2s..4s"), "it has no data");
 }
 
 #[test]
@@ -788,7 +799,7 @@ fn a_counter_that_was_never_raised_is_zero() {
 
     assert_eq!((assessment.result.passes, assessment.result.value), (true, Some(0.0)));
     assert_eq!(Job::healthy(STEADY, "errors.count > 5", "").state(), "failed");
-    assert_eq!(Job::healthy(STEADY, "good > 5%", "").state(), "failed");
+    assert_eq!(Job::healthy(STEADY, "good > 5%", "").state(), "it has no data");
 }
 
 #[test]
@@ -872,7 +883,7 @@ fn each_datacenter_is_judged_by_itself_and_the_worst_is_shown() {
 }
 
 #[test]
-fn a_script_overlooks_what_k6_overlooks_but_not_a_lost_worker() {
+fn a_script_passes_neither_without_data_nor_with_unknown_values() {
     let job = |recorded: bool| {
         let mut job = Job::healthy(STEADY, "good > 99%", "");
         job.plan.thresholds[0].uses_k6_rules = true;
@@ -880,122 +891,43 @@ fn a_script_overlooks_what_k6_overlooks_but_not_a_lost_worker() {
         if recorded { job.recorded("good", MetricKind::Rate, 0) } else { job }
     };
 
-    let [hanging, empty, healthy] =
-        [job(true).cut(0, RequestProgress::Silent, 5), job(false), job(true)].map(Job::assess);
-
-    assert!([&hanging, &empty].iter().all(|it| it.result.passes && it.doubt.is_none()));
+    assert_eq!(job(true).state(), "held");
+    assert_eq!(job(false).assess().doubt, Some(Doubt::NoData));
     assert_eq!(
-        hanging.warning.unwrap(),
-        "5 unanswered requests could make it fail, but it passes as in k6"
+        job(true).cut(0, RequestProgress::Silent, 5).assess().doubt,
+        Some(Doubt::Unfinished(5))
     );
-    assert_eq!(empty.warning.unwrap(), "it has no data, and passes as in k6");
-    assert_eq!(healthy.warning, None);
     assert_eq!(
         job(true).unreported((0.0, 1.0), WorkerLost, 50).assess().doubt,
         Some(Doubt::Unreported(50))
     );
-    assert_eq!(
-        job(true).cut(0, RequestProgress::Silent, 5).unreported((0.0, 1.0), WorkerLost, 1).state(),
-        "held"
-    );
 }
 
 #[test]
-fn a_threshold_on_failures_judges_only_those_that_it_selects() {
-    let rows = [
-        (P95, 49, (79, false)),
-        (P95, 50, (80, true)),
-        ("failed < 90%", 50, (0, false)),
-        ("'failed{step=w/b} < 90%'", 50, (50, false)),
-        ("'failed{step=w/a} < 90%'", 50, (30, false)),
-        ("{ expect: failed < 90%, datacenter: us }", 50, (50, false)),
-    ];
-    for (threshold, of_a, expected) in rows {
-        let job = Job::new(STEADY, threshold, "").ended(0, 0, Outcome::Ok, 1_520).ended(
-            0,
-            2,
-            Outcome::Ok,
-            5_000,
-        );
-        let mut job = job.ended(0, 0, Outcome::Reset, of_a).ended(1, 1, Outcome::Reset, 30);
-        let (parts, totals) = job.figures();
-
-        let mut failures = UnjudgedFailures::of(&totals);
-        failures.remove_covered_by(&job.plan.thresholds[0], &job.plan, &scopes(&parts));
-
-        assert_eq!(
-            (failures.count(), failures.are_many(&job.plan, &totals)),
-            expected,
-            "{threshold}"
-        );
-    }
-}
-
-#[test]
-fn only_a_threshold_on_failed_requests_judges_the_failures_of_a_script() {
-    let unjudged = |metric: &str| {
-        let mut job = Job::healthy(STEADY, P95, "").ended(0, 2, Outcome::Reset, 30);
-        as_script(&mut job.plan);
-        job.plan.thresholds[0].metric = metric.to_owned();
-        let (parts, totals) = job.figures();
-        let mut failures = UnjudgedFailures::of(&totals);
-        failures.remove_covered_by(&job.plan.thresholds[0], &job.plan, &scopes(&parts));
-        failures.count()
+fn a_busy_generator_matters_only_if_its_delay_could_explain_a_failure() {
+    // Each request takes 20 ms.
+    let assess = |threshold, delay_ms| {
+        let job = Job::healthy(STEADY, threshold, "");
+        let Assessment { result, doubt, .. } =
+            Job { generator_delay: Duration::from_millis(delay_ms), ..job }.assess();
+        (result.passes, doubt)
     };
 
-    assert_eq!([unjudged("http_req_duration"), unjudged("http_req_failed")], [30, 0]);
+    assert_eq!(assess("latency.p95 < 25ms", 50), (true, None));
+    assert_eq!(assess("latency.p95 < 15ms", 2), (false, None));
+    assert_eq!(assess("latency.p95 < 15ms", 8), (false, Some(Doubt::BusyGenerator)));
 }
 
 #[test]
-fn a_workflow_whose_requests_were_all_cut_has_no_failures() {
-    let mut job = Job::healthy(STEADY, P95, "").ended(0, 2, Outcome::Cancelled, 5);
-    let (_, totals) = job.figures();
+fn only_load_that_hyperscale_lost_excuses_too_few_requests() {
+    let state = |threshold, cause| {
+        Job::healthy(STEADY, threshold, "").missing(0, (0.0, 100.0), cause, 220).state()
+    };
 
-    assert!(!UnjudgedFailures::of(&totals).are_many(&job.plan, &totals));
-}
-
-/// A job whose only threshold is the one that the compiler adds for a `fail` step.
-fn with_implicit_threshold(load: &str, failures: u32) -> Job {
-    let failing = sample::plan(
-        "target: http://127.0.0.1
-workflows:
-  w:
-    load: { vus: 1, duration: 1s }
-    steps: [{ get: / }, { fail: broken }]",
+    assert_eq!(
+        state("requests.count > 1100", WorkerLost),
+        "22.0 % of its load is missing: a worker was lost"
     );
-    let mut job = Job::healthy(load, P95, "");
-    job.plan.thresholds = failing.thresholds;
-
-    let series = job.series("failed_iterations", MetricKind::Rate, &[]);
-    for iteration in 0..1_000 {
-        job.recorders[0].record(series, Duration::ZERO, f64::from(iteration < failures));
-    }
-    job
-}
-
-#[test]
-fn a_small_loss_makes_only_a_written_limit_on_failed_iterations_inconclusive() {
-    let job = || with_implicit_threshold(STEADY, 0).unreported((50.0, 51.0), WorkerLost, 5);
-    let mut written = job();
-    written.plan.thresholds[0].filter.tags.clear();
-
-    assert_eq!(job().state(), "held");
-    assert_eq!(written.assess().doubt, Some(Doubt::Unreported(5)));
-}
-
-#[test]
-fn a_failover_at_the_peak_does_not_make_an_implicit_threshold_inconclusive() {
-    let job = |cause| with_implicit_threshold(RAMP, 0).missing(0, (92.0, 98.0), cause, 250);
-
-    assert_eq!(job(WorkerLost).state(), "held");
-    assert!(matches!(job(NoFreeVu).assess().doubt, Some(Doubt::MissingPeak(..))));
-}
-
-#[test]
-fn a_large_loss_and_real_failures_count_for_an_implicit_threshold() {
-    let large_loss = with_implicit_threshold(STEADY, 0).missing(0, (0.0, 40.0), WorkerLost, 200);
-    let failure = with_implicit_threshold(STEADY, 1).unreported((50.0, 51.0), WorkerLost, 5);
-
-    assert!(matches!(large_loss.assess().doubt, Some(Doubt::Missing(..))));
-    assert_eq!(failure.state(), "failed");
+    assert_eq!(state("requests.count > 2000", WorkerLost), "failed");
+    assert_eq!(state("requests.count > 1100", NoFreeVu), "failed");
 }

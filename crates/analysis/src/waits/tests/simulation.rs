@@ -136,6 +136,7 @@ workflows:
     load: {{ vus: {vus}, duration: {duration}s }}
     steps: [ {} ]
 thresholds: [ {thresholds} ]
+run: {{ max_missing: 10% }}
 ",
             steps.join(", ")
         ));
@@ -235,7 +236,8 @@ thresholds: [ {thresholds} ]
 
         let loads =
             [DatacenterLoad { workflows: vec![sent.clone()], waits, ..DatacenterLoad::default() }];
-        let evidence = Evidence { plan: &plan, totals: &stats, sent: &loads };
+        let evidence =
+            Evidence { plan: &plan, totals: &stats, sent: &loads, generator_delay: Duration::ZERO };
         let scopes = [DatacenterMetrics { datacenter: "", stats: &stats, vus: 0 }];
         let assess = |threshold| evidence.assess(threshold, &scopes, duration);
         Ended { sent, thresholds: plan.thresholds.iter().map(assess).collect() }

@@ -1,5 +1,6 @@
 //! Every conclusion, with what each command and each report makes of it.
 
+use hyperscale_metrics::LoadCause;
 use hyperscale_report::{headline, junit, markdown};
 use hyperscale_results::RunOutcome;
 
@@ -30,7 +31,10 @@ fn run(end: End, verdict: Verdict, of_client: &[ClientVerdict]) -> JobResult {
         .iter_mut()
         .for_each(|threshold| threshold.passed = verdict != Verdict::Failed);
     summary.verdict = verdict;
-    summary.inconclusive = (verdict == Verdict::Inconclusive).then(|| "load is missing".to_owned());
+    if verdict == Verdict::Inconclusive {
+        summary.objections = vec![Objection::Silence { since_ms: 2_000 }];
+        summary.inconclusive = Some("no request was answered".to_owned());
+    }
 
     (summary.status, summary.cause_kind, summary.abort) = match end {
         End::Completed => (RunStatus::Completed, None, None),
@@ -40,6 +44,9 @@ fn run(end: End, verdict: Verdict, of_client: &[ClientVerdict]) -> JobResult {
         End::Failed(kind) => (RunStatus::Failed, Some(kind), None),
     };
     summary.cause = (summary.status != RunStatus::Completed).then(|| "it ended early".to_owned());
+    if let Some(cause) = summary.cause.clone().filter(|_| verdict == Verdict::Passed) {
+        summary.objections = vec![Objection::EndedEarly { cause }];
+    }
 
     for verdict in of_client {
         summary.add_client_verdict(verdict.clone());
@@ -146,17 +153,30 @@ fn the_wording_of_a_reason_decides_nothing() {
 }
 
 #[test]
-fn a_summary_names_the_tool_whose_rules_hide_its_verdict() {
-    let mut result = run(End::Completed, Verdict::Inconclusive, &[]);
-    result.plan.thresholds.clear();
-    result.plan.workflows.clear();
+fn locust_accepts_a_stop_but_no_other_missing_load() {
+    let without_thresholds = |end, cause| {
+        let mut result = run(end, Verdict::Inconclusive, &[]);
+        result.plan.thresholds.clear();
+        result.summary.objections = vec![Objection::MissingLoad {
+            workflow: None,
+            fraction: 0.6,
+            allowed: 0.01,
+            cause,
+            description: String::new(),
+            has_other_causes: false,
+        }];
+        result.summary.tool_exit = tool_exit(&result, LOCUST);
+        result
+    };
+    let stopped = without_thresholds(End::Aborted(Abort::Script), LoadCause::Aborted);
+    let stuck = without_thresholds(End::Completed, LoadCause::TaskStuck);
 
-    result.summary.tool_exit = tool_exit(&result, LOCUST);
-
-    assert_eq!(exit_of(&result, LOCUST), Exit::Passed);
-    assert!(headline(&result.summary).starts_with("DONE: the exit code is 0, as in Locust"));
-    assert!(!has_junit_problem(&result));
-    assert_eq!(tool_exit(&result, ExitRules::Own), None);
+    assert_eq!(exit_of(&stopped, LOCUST), Exit::Passed);
+    assert!(headline(&stopped.summary).starts_with("DONE: the exit code is 0, as in Locust"));
+    assert!(!has_junit_problem(&stopped));
+    assert_eq!(tool_exit(&stopped, ExitRules::Own), None);
+    assert_eq!(exit_of(&stuck, LOCUST), Exit::Inconclusive);
+    assert!(headline(&stuck.summary).starts_with("INCONCLUSIVE"));
 }
 
 #[test]

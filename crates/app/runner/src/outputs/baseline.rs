@@ -146,7 +146,6 @@ impl Baseline {
         run.is_inconclusive_by_baseline()
             && run.conclusion() == Conclusion::Inconclusive
             && !run.comparison.as_ref().is_some_and(Comparison::is_alarming)
-            && run.unjudged_failures.is_none()
             && Flaw::of(run).is_none()
             && self.files.iter().all(is_flawed)
     }

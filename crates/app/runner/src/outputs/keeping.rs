@@ -25,8 +25,6 @@ enum Defect {
     SmokeRun,
     #[error("the run did not pass")]
     NotPassed,
-    #[error("many requests failed")]
-    ManyFailures,
     #[error("rows were lost")]
     LostRows,
     #[error("the run saved no rows")]
@@ -112,10 +110,9 @@ fn defect_of_rows(file: &SavedFile, result: &JobResult) -> Option<Defect> {
 fn defect_of_run(summary: &Summary) -> Option<Defect> {
     if is_smoke_run(summary) {
         Some(Defect::SmokeRun)
-    } else if !matches!(summary.conclusion(), Conclusion::Passed | Conclusion::Finished) {
-        Some(Defect::NotPassed)
     } else {
-        summary.unjudged_failures.map(|_| Defect::ManyFailures)
+        let is_success = matches!(summary.conclusion(), Conclusion::Passed | Conclusion::Finished);
+        (!is_success).then_some(Defect::NotPassed)
     }
 }
 

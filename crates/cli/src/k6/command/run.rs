@@ -39,7 +39,7 @@ pub(super) struct OwnArgs {
     #[arg(long, value_name = "N", env = "HYPERSCALE_CORES")]
     cores: Option<u32>,
     /// Percentage of a scenario's planned load that may go unsent, for example as dropped
-    /// iterations. Above this limit, the test is inconclusive and exits with 115 [default: 10%]
+    /// iterations. Above this limit, the test is inconclusive and exits with 115 [default: 1%]
     #[arg(long, value_name = "SHARE", value_parser = values::percentage, env = "HYPERSCALE_MAX_MISSING")]
     max_missing: Option<f64>,
     #[command(flatten)]

@@ -4,7 +4,7 @@ use hyperscale_metrics::{MetricKind, SeriesKey, Tags, Unit};
 use hyperscale_plan::{
     Action, COLLECTED_VALUES, EVALUATION_ERRORS, LocalIndex, Pause, Publish, Step,
 };
-use hyperscale_results::Summary;
+use hyperscale_results::{FailureSubject, Failures, Objection, Summary};
 
 use super::*;
 
@@ -68,7 +68,7 @@ fn evaluation_errors_count_against_the_limits_on_failures() {
         |value| Threshold::of(BuiltIn::Failed, Aggregate::Share, Comparison::Less, value, "limit");
     let own = Threshold { metric: "failed_iterations".to_owned(), ..limit(0.5) };
     let cases = [
-        (vec![], false),
+        (vec![], true),
         (vec![limit(0.01)], true),
         (vec![limit(0.1)], false),
         (vec![limit(0.01), own], false),
@@ -79,9 +79,10 @@ fn evaluation_errors_count_against_the_limits_on_failures() {
 
         let summary = run_with_counter(&plan, EVALUATION_ERRORS, ("reason", "set"), 5.0);
 
-        let has_failed = summary.thresholds.iter().any(|view| {
-            view.has_failed() && view.expression == "a step could not be evaluated in 5 iterations"
-        });
+        let has_failed = matches!(
+            summary.objections[..],
+            [Objection::Failures(Failures { subject: FailureSubject::Iterations, failed: 5, .. })]
+        );
         assert_eq!(has_failed, fails, "{:?}", plan.thresholds);
         assert!(!fails || summary.verdict == Verdict::Failed);
     }

@@ -80,6 +80,24 @@ fn a_lost_broadcast_is_missing_once_for_each_receiver() {
 }
 
 #[test]
+fn a_broadcast_that_loses_most_of_its_receivers_is_missing_for_them() {
+    let job = Job::default().listen(10, 0..10_000).send(OtherVus, 0..2_000, 9);
+
+    let job = job.send(OtherVus, 2_000..8_000, 1);
+
+    assert_eq!(job.unknown("delivery"), Some(60.0 * 8.0));
+}
+
+#[test]
+fn receivers_that_have_left_are_not_missing() {
+    let job = Job::default().listen(2, 0..10_000).listen(8, 0..2_000).send(OtherVus, 0..1_900, 9);
+
+    let job = job.send(OtherVus, 2_000..8_000, 1);
+
+    assert_eq!(job.unknown("delivery"), Some(0.0));
+}
+
+#[test]
 fn messages_in_flight_at_the_end_are_not_missing() {
     for audience in [OtherVus, Subscribers, Exactly(9)] {
         let job = Job::default().listen(10, 0..10_000).send(audience, 0..9_800, 9);

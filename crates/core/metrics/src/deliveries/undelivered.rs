@@ -17,6 +17,10 @@ use crate::{MetricKind, SeriesKey, SparseHistogram, Values};
 /// The time that a new connection may need to log in and join its room.
 const JOINING_MICROS: u64 = 1_000_000;
 
+/// A broadcast lacks receivers if an earlier one reached over this many times as many. The members of
+/// a room come and go, so a smaller difference is normal.
+const DROP_FACTOR: u32 = 2;
+
 /// The overdue messages of a job's [`DeliveryLog`], and the series that lack their values.
 #[derive(Debug, Clone)]
 pub(crate) struct Undelivered {
@@ -111,12 +115,21 @@ struct DeliveryHistory<'a> {
     last_delivered: u64,
     /// The fraction of the listeners that a delivered message reached, on average.
     reach: f64,
+    /// For each route, the earliest of the messages that reached the most receivers.
+    widest: BTreeMap<u64, WidestMessage>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct WidestMessage {
+    sent_at: u64,
+    arrivals: u32,
 }
 
 impl<'a> DeliveryHistory<'a> {
     fn of(log: &'a DeliveryLog) -> Self {
         let mut first_sent = BTreeMap::new();
         let mut first_delivered = BTreeMap::new();
+        let mut widest = BTreeMap::new();
         let mut last_delivered = 0;
         let mut arrivals = 0.0;
         let mut listeners = 0.0;
@@ -127,13 +140,19 @@ impl<'a> DeliveryHistory<'a> {
             if message.arrivals > 0 {
                 keep_earliest(&mut first_delivered, sent);
                 last_delivered = last_delivered.max(sent.at);
+
+                let own = WidestMessage { sent_at: sent.at, arrivals: message.arrivals };
+                let known = widest.entry(sent.route).or_insert(own);
+                if (own.arrivals, known.sent_at) > (known.arrivals, own.sent_at) {
+                    *known = own;
+                }
                 arrivals += f64::from(message.arrivals);
                 listeners += other_listeners(log, message, sent).max(message.arrivals.into());
             }
         }
 
         let reach = arrivals / f64::max(listeners, 1.0);
-        Self { log, first_sent, first_delivered, last_delivered, reach }
+        Self { log, first_sent, first_delivered, last_delivered, reach, widest }
     }
 
     /// Returns `None` if the message has arrived, or if no VU was meant to receive it.
@@ -144,7 +163,14 @@ impl<'a> DeliveryHistory<'a> {
         let (deliveries, awaited_until) = match sent.audience {
             Audience::Exactly(count) if message.arrivals >= count => return None,
             Audience::Exactly(count) => ((count - message.arrivals).into(), listeners.last_seen()),
-            _ if message.arrivals > 0 => return None,
+            _ if message.arrivals > 0 => {
+                let widest = self.wider_message_before(sent, message.arrivals)?;
+                let listening = listeners.count_at(widest.sent_at);
+                (
+                    (widest.arrivals - message.arrivals).into(),
+                    listeners.present_until(sent.at, listening),
+                )
+            }
             Audience::Subscribers if self.lacked_subscribers(sent) => return None,
             Audience::OtherVus if self.receivers_were_joining(sent) => return None,
             Audience::Subscribers | Audience::OtherVus => {
@@ -160,6 +186,13 @@ impl<'a> DeliveryHistory<'a> {
             is_uncounted_loss: sent.audience == Audience::Subscribers
                 && sent.at > self.last_delivered,
         })
+    }
+
+    /// An earlier message of the same route that shows how many more receivers this one should have.
+    fn wider_message_before(&self, sent: SentMessage, arrivals: u32) -> Option<WidestMessage> {
+        let widest = *self.widest.get(&sent.route)?;
+        let has_dropped = widest.arrivals > arrivals.saturating_mul(DROP_FACTOR);
+        (has_dropped && widest.sent_at < sent.at).then_some(widest)
     }
 
     /// Whether no VU appears to have subscribed to the message's topic yet.

@@ -42,6 +42,7 @@ fn recorder(ended: &[(Outcome, u64, u64)], cut: &[(RequestProgress, u64)]) -> Re
 
 fn settled(mut recorder: Recorder, thresholds: &[Threshold]) -> Stats<SparseHistogram> {
     let step = |name: &str| StepName {
+        is_preparation: false,
         workflow: WorkflowIndex(0),
         name: name.to_owned(),
         tags: Tags::default(),

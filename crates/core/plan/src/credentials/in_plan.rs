@@ -49,7 +49,7 @@ impl Plan {
         let name = mask_labeled(&[workflow, &secrets.mask(own_name)].concat(), Syntax::StepName);
         let tags = step.tags.iter().map(|(name, value)| (name, secrets.mask(value))).collect();
 
-        let mut masked = StepName { name, tags, workflow: step.workflow };
+        let mut masked = StepName { name, tags, ..*step };
         if masked == *step {
             return;
         }

@@ -14,6 +14,7 @@ use hyperscale_model::{Outcome, Timings};
 use hyperscale_net::{Failure, FailureKind, Peer};
 use hyperscale_plan::StepIndex;
 use hyperscale_protocol::{Keep, KeptResponse, whole_body};
+use hyperscale_protocol_http::PreparedCall;
 use hyperscale_runtime_support::request_timings;
 use hyperscale_script::{
     BodyAs, CallTags, Difference, Host as _, HttpOptions, HttpResponse, Level, Tags, Vu as JsVu,
@@ -89,6 +90,9 @@ pub(super) struct HopCaller<'a> {
     pub(super) part: StepPartIndex,
     params: &'a HttpOptions,
     reads_body: bool,
+    /// The first request, if this one follows a redirect.
+    pub(super) redirected_from: Option<&'a PreparedCall>,
+    pub(super) follows_redirects: bool,
     host: &'a VuHost,
 }
 
@@ -122,7 +126,15 @@ impl<'a> HopCaller<'a> {
             // Every response keeps its headers, and this number of bytes of its body.
             keep: Keep::All(kept_bytes),
         };
-        Self { options, part, params, reads_body, host }
+        Self {
+            options,
+            part,
+            params,
+            reads_body,
+            redirected_from: None,
+            follows_redirects: false,
+            host,
+        }
     }
 
     /// Decodes the body for the script. A corrupt body fails the request. A body beyond our own
@@ -174,6 +186,14 @@ impl Caller for HopCaller<'_> {
 
     fn options(&self) -> CallOptions {
         self.options
+    }
+
+    fn redirected_from(&self) -> Option<&PreparedCall> {
+        self.redirected_from
+    }
+
+    fn follows_redirects(&self) -> bool {
+        self.follows_redirects
     }
 
     /// Returns the outcome and the message under which the engine counts the hop, and the output

@@ -158,6 +158,7 @@ impl Builder<'_> {
             workflow: WorkflowIndex(next_index(self.plan.workflows.len())),
             name: format!("{name}/requests"),
             tags: Tags::default(),
+            is_preparation: false,
         });
 
         let step = call.map(|call| Step {

@@ -7,7 +7,7 @@ use hyperscale_metrics::{
     Unit, Values, read_metric,
 };
 use hyperscale_model::Abort;
-use hyperscale_plan::Plan;
+use hyperscale_plan::{Plan, SCRIPT_ERRORS};
 use hyperscale_results::{JobResult, Summary};
 use hyperscale_script::Dialect;
 use serde_json::{Map, Value, json};
@@ -17,7 +17,6 @@ use crate::describe::TREND_STATS;
 use crate::script::Script;
 
 /// The counter of a script's exceptions.
-pub(super) const SCRIPT_ERRORS: &str = "script_errors";
 /// The counter of the calls with which a script marks its test as failed.
 pub(super) const TEST_FAILED: &str = "test_failed";
 /// Series that are not k6 metrics.

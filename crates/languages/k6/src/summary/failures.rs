@@ -6,7 +6,9 @@ use std::time::Duration;
 use hyperscale_metrics::{Aggregate, Histogram, Stats};
 use hyperscale_results::JobResult;
 
-use super::data::{SCRIPT_ERRORS, TEST_FAILED, merged_stats};
+use hyperscale_plan::SCRIPT_ERRORS;
+
+use super::data::{TEST_FAILED, merged_stats};
 
 /// The errors and failures that a script reported during its test.
 #[derive(Debug, Default)]

@@ -36,6 +36,8 @@ fn ended(code: &str) -> (JobResult, Script) {
         is_implicit: false,
         is_value_assumed: false,
         has_failing_estimate: false,
+        value_with_failures: None,
+        failed_periods: Vec::new(),
         scope: String::new(),
         passed: true,
         not_judged: None,

@@ -34,8 +34,7 @@ def add_defaults(parsed: Namespace, settings: dict[str, Any], has_shape: bool) -
     if settings["is_like_locust"]:
         return
     parsed.only_summary = True
-    if parsed.exit_code_on_error:
-        parsed.exit_code_on_error = settings["exit_code_of_failures"]
+    parsed.exit_code_on_error = 0  # Hyperscale's own verdict limits the failures.
     if not has_shape or pace != "users":
         parsed.num_users = USERS if parsed.num_users is None else parsed.num_users
         parsed.spawn_rate = parsed.spawn_rate or max(parsed.num_users, 1)

@@ -31,6 +31,7 @@ from . import (
     fork_server,
     frames,
     keyboard,
+    lost_workers,
     options,
     own_verdict,
     package,
@@ -198,6 +199,8 @@ class FirstProcess:
                 # See `stop_on_signal` in `repeated_runs.rs`.
                 gevent.signal_handler(signal.SIGHUP, director.cancel)
             director.is_loaded.set()
+        elif self.settings["mode"] == "master":
+            lost_workers.watch(environment)
 
         # The listeners of `quitting` run in reverse, so this one is the first.
         environment.events.quitting.add_listener(finish_despite_signals)
@@ -447,8 +450,7 @@ def main(settings: dict[str, Any]) -> None:
         role = first.director and first.director.run and first.director.run.role
         if isinstance(role, Coordinator) and isinstance(error, SystemExit):
             first.report_statistics_gap(role)
-            # A code that the file has set takes precedence over the one for failed requests.
-            if not error.code or error.code == settings["exit_code_of_failures"]:
+            if not error.code:
                 sys.exit(role.exit_code or error.code)
         if first.is_loaded:
             raise

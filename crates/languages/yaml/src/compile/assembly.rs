@@ -9,10 +9,12 @@ use hyperscale_plan::{Capabilities, NetSettings, PLAN_FORMAT, Plan, Policies, Ru
 use super::Compiler;
 use super::blocks::Block;
 use super::call::sends_on_streams;
+use super::data::ends_with_rows;
 use super::environments::ChosenEnvironment;
 use super::fields::{Fields, first_byte};
 use super::lifecycle::LifecycleEntries;
 use super::locals::collect_runtime_names;
+use super::preparation::mark_preparation;
 use crate::consts::{Consts, expected};
 use crate::keys::TEST;
 use crate::validation::Validator;
@@ -61,7 +63,6 @@ impl<'n> Compiler<'n> {
         plan.workflows = self.workflows(file, lifecycle);
         // With a `setup` or a `teardown`, the policies make the test fail if all other requests
         // fail.
-        plan.policies = lifecycle.policies();
         plan.net.credential_origins = self.credential_origins(file);
         plan.net.replaced = self.finish_replaced_targets(file);
         self.refuse_unused_defaults(file);
@@ -82,10 +83,10 @@ impl<'n> Compiler<'n> {
         self.allow_for_think_time(file, &mut plan);
         // A ceiling is the most that a running load may be scaled to.
         self.check_ceilings(file, &plan);
+        plan.policies.ends_with_rows = ends_with_rows(file, &plan);
+        mark_preparation(&mut plan);
         plan.thresholds = self.thresholds(file, &plan);
-        // If steps such as `assert` can fail iterations and no threshold covers that, this adds
-        // implied thresholds.
-        self.add_iteration_thresholds(file, &mut plan);
+        self.check_metric_names(file, &plan);
 
         if !self.collector.has_errors() {
             // This embeds the masked source if it fits, and reports a plan that is too large or

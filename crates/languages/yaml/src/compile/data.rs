@@ -303,3 +303,13 @@ impl DataFile<'_, '_> {
         Draft::warning(self.node.span, format!("`{}`: {doubt}", self.path)).link("data")
     }
 }
+
+/// Whether each source that can run out says with `on_end: stop` that this may end the load.
+pub(super) fn ends_with_rows(file: Fields<'_>, plan: &hyperscale_plan::Plan) -> bool {
+    let can_run_out = |source: &&DataSource| {
+        source.pick == Pick::Unique && source.on_end == OnEnd::Stop && source.per == Per::Iteration
+    };
+    let mut sources = plan.data.iter().filter(can_run_out).peekable();
+    sources.peek().is_some()
+        && sources.all(|source| file.below("data").below(&source.name).has("on_end"))
+}

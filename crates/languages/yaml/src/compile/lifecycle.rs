@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use hyperscale_expr::compile_template;
 use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::expr::{Expr, Var};
-use hyperscale_plan::{Action, After, LocalIndex, Policies, Publish, Step, Workflow, walk};
+use hyperscale_plan::{Action, After, LocalIndex, Publish, Step, Workflow, walk};
 
 use super::Compiler;
 use super::fields::{Fields, items};
@@ -39,11 +39,6 @@ impl LifecycleEntries {
     ) -> Vec<(&'n str, &'n Node, &'n Node)> {
         let parts = [Fields(self.setup.as_slice()), workflows, Fields(self.teardown.as_slice())];
         parts.into_iter().flat_map(Fields::iter).collect()
-    }
-
-    pub(super) fn policies(&self) -> Policies {
-        let separates_lifecycle = self.setup.is_some() || self.teardown.is_some();
-        Policies { separates_lifecycle, ..Policies::default() }
     }
 
     pub(super) fn is_setup(&self, name: &str) -> bool {

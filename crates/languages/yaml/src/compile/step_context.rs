@@ -123,7 +123,13 @@ impl<'n> Compiler<'n> {
 
         let index = StepIndex(u16::try_from(self.steps.len()).unwrap_or(u16::MAX));
         let tags = self.tags(fields, &context.tags);
-        self.steps.push(StepName { workflow: context.workflow, name: full_name, tags });
+        let is_preparation = self.read(fields.get("preparation"), Consts::bool).unwrap_or(false);
+        self.steps.push(StepName {
+            workflow: context.workflow,
+            name: full_name,
+            tags,
+            is_preparation,
+        });
         self.step_indexes.insert(lookup_key, (index, span));
         Some(index)
     }

@@ -19,7 +19,8 @@ use crate::suggestions;
 use crate::yaml::{Kind, Node};
 
 /// Keys that requests of all protocols have.
-const COMMON_REQUEST_KEYS: [&str; 6] = ["name", "tags", "timeout", "check", "capture", "retry"];
+const COMMON_REQUEST_KEYS: [&str; 7] =
+    ["name", "tags", "preparation", "timeout", "check", "capture", "retry"];
 
 impl<'n> Compiler<'n> {
     /// Compiles a list of steps, and leaves out those with errors.
@@ -306,7 +307,7 @@ fn takes_option(action: &str, protocol: Option<&Registered>, option: &str) -> bo
         Some(_) => option == "template" || COMMON_REQUEST_KEYS.contains(&option),
         None => matches!(
             (action, option),
-            ("group", "retry") | ("record", "tags") | ("script", "name" | "tags")
+            ("group", "retry") | ("record", "tags") | ("script", "name" | "tags" | "preparation")
         ),
     }
 }

@@ -927,25 +927,6 @@ fn dat_01_vus_need_enough_unique_rows() {
 }
 
 #[test]
-fn failed_iterations_get_a_threshold_unless_they_have_one() {
-    let added = |step: &str, thresholds: &str| {
-        let text = format!(
-            "target: http://h\nworkflows: {{ a: {{ load: once, steps: [ {{ get: / }}, {step} ] }} }}\n\
-             thresholds: [ vus >= 0, {thresholds} ]\n"
-        );
-        plan(&text).thresholds.into_iter().skip(2).map(|it| it.expression).collect::<Vec<_>>()
-    };
-    let (fail, none) = ("{ fail: lost }", ["failed_iterations.count == 0"]);
-
-    assert_eq!(added(fail, "failed < 2%"), ["failed_iterations < 2%"]);
-    assert_eq!(added("{ assert: vu.id > 0 }", "latency.max < 1s"), none);
-    assert_eq!(added(fail, "'failed{workflow=a} < 2%'"), none);
-    assert_eq!(added(fail, "failed > 50%"), none);
-    assert!(added(fail, "failed_iterations < 5%").is_empty());
-    assert!(added("{ pause: 1s }", "failed < 2%").is_empty());
-}
-
-#[test]
 fn the_share_of_load_that_may_be_missing_is_a_percentage() {
     let file = |share: &str| {
         format!(

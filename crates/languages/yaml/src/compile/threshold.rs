@@ -6,8 +6,7 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    Aggregate, BuiltIn, Comparison, DatacenterFilter, Filter, FlowMetric, MetricKind, Source,
-    Threshold,
+    BuiltIn, DatacenterFilter, Filter, FlowMetric, MetricKind, Source, Threshold,
 };
 use hyperscale_plan::limits::THRESHOLDS_MAX;
 use hyperscale_plan::units::shorten;
@@ -38,6 +37,7 @@ enum PlanState {
 struct Timing {
     after: Duration,
     during: Option<(Duration, Duration)>,
+    every: Option<Duration>,
     abort: bool,
     /// How long the threshold must fail before it stops the job.
     for_at_least: Duration,
@@ -62,7 +62,7 @@ impl<'n> Compiler<'n> {
         // Validation has already reported a mapping without `expect`.
         let expect = if let Kind::Scalar(_) = node.kind { node } else { fields.get("expect")? };
         let expression = self.read(Some(expect), Consts::text)?;
-        let Timing { after, during, abort, for_at_least } = self.timing(fields, plan);
+        let Timing { after, during, every, abort, for_at_least } = self.timing(fields, plan);
         let may_be_published =
             |name: &str| fields.get(SERVER_FILTER).is_some() || is_scraped(name, &plan.run.observe);
         let condition =
@@ -73,6 +73,12 @@ impl<'n> Compiler<'n> {
         let patterns = self.patterns(fields, &condition, expect.span);
         let is_of_server = condition.subject.family == MetricFamily::Server;
         let filter = if is_of_server { server_filter_of(&patterns) } else { filter_of(&patterns) };
+        if is_of_server && let Some((key, _)) = fields.entry("every") {
+            self.collector.push(
+                Draft::error(key.span, "`every` is not for the metrics of servers")
+                    .link("thresholds"),
+            );
+        }
         if self.validate_filter_keys(fields, &condition, expect.span)
             && !is_of_server
             && self.validate_filter_tags(&filter, &condition.subject, expect.span)
@@ -101,6 +107,7 @@ impl<'n> Compiler<'n> {
             abort,
             after,
             during,
+            every,
             for_at_least,
         })
     }
@@ -108,6 +115,7 @@ impl<'n> Compiler<'n> {
     fn timing(&mut self, fields: Fields<'n>, plan: &Plan) -> Timing {
         let after = self.read(fields.get("after"), Consts::duration).unwrap_or_default();
         let during = fields.get("during").and_then(|node| self.during(node));
+        let every = fields.get("every").and_then(|node| self.every(node, during, plan));
         let abort = self.read(fields.get("abort"), Consts::bool).unwrap_or(false);
         let for_at_least = self.read(fields.get("for"), Consts::duration).unwrap_or_default();
 
@@ -124,7 +132,7 @@ impl<'n> Compiler<'n> {
             let (from, _) = during.unwrap_or_default();
             self.warn_of_start_after_end(key, from, plan);
         }
-        Timing { after, during, abort, for_at_least }
+        Timing { after, during, every, abort, for_at_least }
     }
 
     fn during(&mut self, node: &Node) -> Option<(Duration, Duration)> {
@@ -140,6 +148,31 @@ impl<'n> Compiler<'n> {
             return None;
         };
         Some((from, to))
+    }
+
+    fn every(
+        &mut self,
+        node: &Node,
+        during: Option<(Duration, Duration)>,
+        plan: &Plan,
+    ) -> Option<Duration> {
+        let every = self.read(Some(node), Consts::duration)?;
+        let (from, to) = during.unwrap_or((Duration::ZERO, Duration::MAX));
+        let covered = to.min(plan.planned_duration()).saturating_sub(from);
+
+        let shortest =
+            Duration::from_secs(covered.as_secs().div_ceil(Threshold::PERIODS_MAX.into()).max(1));
+        if every < shortest {
+            let message =
+                format!("`every` must be at least {} in this test", units::show_duration(shortest));
+            let note = format!(
+                "a threshold can have up to {} periods, of 1s or more",
+                Threshold::PERIODS_MAX
+            );
+            self.collector.push(Draft::error(node.span, message).note(note).link("thresholds"));
+            return None;
+        }
+        Some(every)
     }
 
     fn warn_of_start_after_end(&mut self, key: &Node, start: Duration, plan: &Plan) {
@@ -261,8 +294,8 @@ impl<'n> Compiler<'n> {
         false
     }
 
-    /// Makes failed iterations affect the verdict, and reports custom metrics that shadow them.
-    pub(super) fn add_iteration_thresholds(&mut self, file: Fields<'n>, plan: &mut Plan) {
+    /// Reports custom metrics that shadow those of iterations, groups, and loops.
+    pub(super) fn check_metric_names(&mut self, file: Fields<'n>, plan: &Plan) {
         let can_fail = plan.can_fail_iterations();
         for (name, key, _) in file.below("metrics").iter() {
             let Some(metric) = FlowMetric::named(name) else { continue };
@@ -275,48 +308,6 @@ impl<'n> Compiler<'n> {
             };
             self.collector.push(draft.link("metrics"));
         }
-
-        let has_own_threshold = plan.thresholds.iter().any(|threshold| {
-            ITERATION_FAILURE_METRICS.iter().any(|metric| metric.name() == threshold.metric)
-        });
-        if can_fail && !has_own_threshold {
-            plan.thresholds.extend(implied_iteration_thresholds(&plan.thresholds));
-        }
-    }
-}
-
-/// Applies each limit on all failed requests, such as `failed < 1%`, to failed iterations too.
-/// Without such a limit, no iteration may fail.
-fn implied_iteration_thresholds(thresholds: &[Threshold]) -> Vec<Threshold> {
-    let mut limits = thresholds.to_vec();
-    limits.retain(hyperscale_plan::limits_all_failures);
-    if limits.is_empty() {
-        limits.push(Threshold::of(
-            BuiltIn::Failed,
-            Aggregate::Count,
-            Comparison::Equal,
-            0.0,
-            "failed.count == 0",
-        ));
-    }
-    limits.into_iter().map(for_failed_iterations).collect()
-}
-
-fn for_failed_iterations(limit: Threshold) -> Threshold {
-    let metric = FlowMetric::FailedIterations.name();
-    // The limit on `failed` already covers the requests that ended iterations.
-    let (tag, by_request) = FlowMetric::ENDED_BY_REQUEST;
-    let tags = [(tag.to_owned(), vec![format!("!{by_request}")])].into();
-
-    Threshold {
-        expression: limit.expression.replacen(BuiltIn::Failed.definition().name, metric, 1),
-        metric: metric.to_owned(),
-        abort: false,
-        for_at_least: Duration::ZERO,
-        // Under these rules, missing data counts as 0: no finished iterations means no failed ones.
-        uses_k6_rules: true,
-        filter: Filter { tags, ..Filter::default() },
-        ..limit
     }
 }
 

@@ -83,7 +83,7 @@ pub(super) static DATA: Section = Section {
             "on_end",
             Choice(&["stop", "recycle"]),
             "stop",
-            "Decides whether the VUs stop or start over when all `unique` rows have been used. With `pick: shuffle`, the VUs start over unless you write `on_end: stop`. Each row is then used once, in a shuffled order that is the same in every run",
+            "Decides whether the VUs stop or start over when all `unique` rows have been used. The rest of the load is then missing, unless you write `on_end: stop` yourself. With `pick: shuffle`, the VUs start over unless you write `on_end: stop`. Each row is then used once, in a shuffled order that is the same in every run",
         ),
         key(
             "batch",

@@ -71,6 +71,12 @@ pub(super) static THRESHOLD: Section = Section {
             "Evaluates only this period, counted from the start of the load. A request belongs to the period if it was scheduled to start in the period",
         ),
         key(
+            "every",
+            Duration,
+            "",
+            "Requires the threshold to pass in each period of this length. The result lists the periods in which it failed",
+        ),
+        key(
             "for",
             Duration,
             "0s",

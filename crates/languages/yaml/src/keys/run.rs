@@ -51,7 +51,7 @@ pub(super) static RUN: Section = Section {
         key(
             "max_missing",
             Share,
-            "10%",
+            "1%",
             "Limits how much of a workflow's planned load can go unsent. If more load is missing and no threshold has failed, the test is inconclusive and exits with 115",
         ),
         key(

@@ -40,6 +40,12 @@ pub(crate) static STEP: Section = Section {
         key("when", Expr, "", "Runs the step only if this condition is true"),
         key("tags", Map(&Text), "", TAGS),
         key(
+            "preparation",
+            Bool,
+            "false",
+            "Leaves the request out of the totals, and out of thresholds that do not name it, like those of a `setup`",
+        ),
+        key(
             "get",
             Template,
             "",

@@ -10,7 +10,7 @@
 //! Requests and pauses hold a [`DeclaredWait`]. A feature that declares nothing leaves the VU
 //! blocked, and that time counts against the test.
 
-use std::cell::RefMut;
+use std::cell::{Cell, RefMut};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -44,6 +44,12 @@ impl DeclaredWait {
     #[inline]
     pub(crate) fn history(&self) -> RefMut<'_, VuWaits> {
         self.0.activity.history.borrow_mut()
+    }
+
+    /// Whether the VU has seen a login page, and has submitted nothing since.
+    #[inline]
+    pub(crate) fn is_signed_out(&self) -> &Cell<bool> {
+        &self.0.activity.is_signed_out
     }
 
     /// Notes the end of a call, and returns the end of the VU's previous one.

@@ -32,6 +32,16 @@ pub trait Caller {
         try_result: TryResult,
     ) -> Evaluation<Self::Output>;
 
+    /// The request whose redirects have led to this call, if the caller follows them itself.
+    fn redirected_from(&self) -> Option<&PreparedCall> {
+        None
+    }
+
+    /// Whether the caller answers a redirect with another call.
+    fn follows_redirects(&self) -> bool {
+        false
+    }
+
     /// The retry policy of the call, if it has one.
     fn retry(&self) -> Option<&Retry> {
         None

@@ -62,6 +62,8 @@ pub(crate) struct Activity {
     pub(super) history: RefCell<VuWaits>,
     /// Set while the VU listens for a message outside of any request.
     pub(super) listens_since: Cell<Option<Instant>>,
+    /// Set from a redirect to a login page until the VU submits something.
+    pub(super) is_signed_out: Cell<bool>,
 }
 
 impl Activity {

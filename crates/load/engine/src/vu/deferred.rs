@@ -20,13 +20,14 @@ use hyperscale_protocol::{Answer, Keep, KeptResponse, Notes, Trace};
 use hyperscale_protocol_http::{PreparedCall, Protocols, Sessions};
 
 use crate::record::examples::Disposition;
-use crate::record::failed_call::Evidence;
+use crate::record::failed_call::{Evidence, FailedCall};
 use crate::record::sampler::{Sampler, Try};
 use crate::run::Run;
 use crate::vu::Vu;
 use crate::vu::activity::DeclaredWait;
 use crate::vu::caller::unsent_cause;
 use crate::vu::in_flight::InFlight;
+use crate::vu::login_page::{LOGIN_PAGE, Visit};
 use crate::vu::watchdog::Watchdog;
 
 /// The largest response. The worker's memory for responses applies too.
@@ -74,6 +75,8 @@ pub struct DeferredRequest {
     ended: Option<(Outcome, String)>,
     unsent: Option<LoadCause>,
     request: Option<PreparedCall>,
+    /// The first request, if later ones have followed from it.
+    first_request: Option<Box<PreparedCall>>,
     /// The last response, as far as it has arrived.
     pub response: KeptResponse,
     notes: Option<Box<Notes>>,
@@ -98,6 +101,7 @@ impl DeferredRequest {
             ended: None,
             unsent: None,
             request: None,
+            first_request: None,
             response: KeptResponse::new(run.bodies()),
             notes: run
                 .transcript()
@@ -125,6 +129,8 @@ impl DeferredRequest {
             trace.redirected.set(trace.status.take().is_some_and(|status| status / 100 == 3));
             // The time until the next response counts as waiting for the server.
             trace.follow_up();
+            self.first_request =
+                self.first_request.take().or_else(|| self.request.take().map(Box::new));
         }
 
         // The previous response stays only if the notes for a transcript still have to take it.
@@ -217,15 +223,28 @@ impl DeferredRequest {
 
 impl Drop for DeferredRequest {
     fn drop(&mut self) {
-        let Self { call, request, response, .. } = self;
+        let Self { call, request, first_request, response, .. } = self;
         // Without an outcome, dropping `call` counts the request as cancelled.
-        let Some((outcome, message)) = self.ended.take() else { return };
+        let Some((mut outcome, mut message)) = self.ended.take() else { return };
         // `rename` may have excluded the request from the metrics.
         if !call.is_request() {
             return;
         }
         let run = Rc::clone(&call.run);
         let end = call.start + self.took;
+
+        let mut named_cause = None;
+        let after_redirects = call.trace.redirected.get().then_some(&*response);
+        if outcome == Outcome::Ok
+            && (after_redirects.is_some() || call.is_signed_out())
+            && let Some(first) = first_request.as_deref().or(request.as_ref())
+            && let Some((method, url)) = first.method_and_url()
+            && let Some(failure) = call.login_page_failure(Visit { method, url, after_redirects })
+        {
+            outcome = Outcome::CheckFailed;
+            message = failure;
+            named_cause = Some(LOGIN_PAGE);
+        }
 
         let diagnosis = if outcome.is_failure() {
             let (error, evidence) = match &*request {
@@ -234,7 +253,8 @@ impl Drop for DeferredRequest {
             };
             let disposition =
                 if self.unsent.is_some() { Disposition::Unsent } else { Disposition::Final };
-            Some(run.diagnose(&call.failure(outcome, error, evidence, end), disposition))
+            let failure = FailedCall { named_cause, ..call.failure(outcome, error, evidence, end) };
+            Some(run.diagnose(&failure, disposition))
         } else {
             None
         };

@@ -40,6 +40,7 @@ use crate::record::sampler::{Try, Unmeasured};
 use crate::record::transcript;
 use crate::vu::caller::{CallOptions, Caller, Evaluation, Role, TryResult};
 use crate::vu::in_flight::InFlight;
+use crate::vu::login_page::{LOGIN_PAGE, Visit};
 use crate::vu::retry::{FailedTry, NextTry};
 use crate::vu::watchdog::current_limit;
 use crate::vu::{Net, UNSENT_PAUSE, Vu};
@@ -232,6 +233,25 @@ fn conclude_try<C: Caller>(
     let evaluation = call.run.in_window_of(call.from, || caller.evaluate_try(vu, call, try_result));
     let checks = if may_be_retried { call.run.extras.held_checks.take() } else { None };
     let vu = vu.as_mut();
+
+    let may_be_login_page = call.trace.redirected.get() || caller.redirected_from().is_some();
+    if (may_be_login_page || call.is_signed_out())
+        && evaluation.outcome == Outcome::Ok
+        && let Some(message) = login_page_failure(vu, ready, caller, call)
+    {
+        // The caller has seen a success, so there is no retry.
+        let outcome = Outcome::CheckFailed;
+        let diagnosis = Some(diagnose_login_page(vu, ready, call, tries, &message, end));
+        call.count_checks(&checks.unwrap_or_default());
+        note_last_try(vu, ready, caller, call, outcome, evaluation.limit, end);
+        return ControlFlow::Break(EndedCall {
+            outcome,
+            diagnosis,
+            end,
+            output: evaluation.output,
+        });
+    }
+
     if vu.net.notes.is_some() && call.is_request() {
         vu.transcribe(call, tries, evaluation.outcome, &evaluation.message, end);
     }
@@ -250,6 +270,52 @@ fn conclude_try<C: Caller>(
     }
     note_last_try(vu, ready, caller, call, outcome, limit, end);
     ControlFlow::Break(EndedCall { outcome, diagnosis: None, end, output })
+}
+
+/// Returns a message if a successful try is the end of a redirect to a login page.
+#[cold]
+#[inline(never)]
+fn login_page_failure(
+    vu: &Vu,
+    ready: &PreparedCall,
+    caller: &impl Caller,
+    call: &InFlight,
+) -> Option<String> {
+    let is_redirect = call.trace.status.get().is_some_and(|status| status / 100 == 3);
+    if !call.is_request() || (is_redirect && caller.follows_redirects()) {
+        return None;
+    }
+
+    let first = caller.redirected_from();
+    let (method, url) = first.unwrap_or(ready).method_and_url()?;
+    let was_redirected = first.is_some() || call.trace.redirected.get();
+    call.login_page_failure(Visit {
+        method,
+        url,
+        after_redirects: was_redirected.then_some(&vu.net.kept),
+    })
+}
+
+#[cold]
+#[inline(never)]
+fn diagnose_login_page(
+    vu: &mut Vu,
+    ready: &PreparedCall,
+    call: &InFlight,
+    tries: u32,
+    message: &str,
+    end: Instant,
+) -> Box<Diagnosis> {
+    if vu.net.notes.is_some() {
+        vu.transcribe(call, tries, Outcome::CheckFailed, message, end);
+    }
+
+    let failure =
+        call.failure(Outcome::CheckFailed, message, Evidence::Exchange(ready, &vu.net.kept), end);
+    Box::new(
+        call.run
+            .diagnose(&FailedCall { named_cause: Some(LOGIN_PAGE), ..failure }, Disposition::Final),
+    )
 }
 
 /// Diagnoses a failed try, and decides whether the call or its group is retried.

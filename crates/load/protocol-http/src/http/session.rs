@@ -37,6 +37,9 @@ use crate::http::turns::Turn;
 use crate::http::vu_headers::VuHeaders;
 use crate::http2::HTTP_1_1_REQUIRED;
 
+/// This much of a response is kept after a redirect, so that the engine can recognize a login page.
+const REDIRECTED_BYTES: usize = 32 << 10;
+
 /// The HTTP state of a VU.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
@@ -309,6 +312,10 @@ async fn follow_up(
             has_tried_challenge = false;
             // The engine counts the redirected requests of each step.
             answer.trace.redirected.set(true);
+            answer.keep = match answer.keep {
+                Keep::Nothing => Keep::All(REDIRECTED_BYTES),
+                Keep::Failed(limit) | Keep::All(limit) => Keep::All(limit.max(REDIRECTED_BYTES)),
+            };
         } else if is_challenge(&response, &prepared)
             && !has_tried_challenge
             && session.accept_challenge(&response, &prepared)

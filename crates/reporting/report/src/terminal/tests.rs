@@ -1,3 +1,4 @@
+use hyperscale_analysis::{load_objection, verdict};
 use hyperscale_model::Verdict;
 use hyperscale_results::{DatacenterFigures, ThresholdView};
 
@@ -116,19 +117,6 @@ fn a_long_wait_is_shown_and_an_empty_gap_has_no_duration() {
 }
 
 #[test]
-fn the_first_line_of_a_pass_names_many_failures_and_unanswered_requests() {
-    let mut summary = sample::result().summary;
-    (summary.verdict, summary.unjudged_failures) = (Verdict::Passed, Some(32));
-    summary.totals.unanswered = 16;
-
-    assert_eq!(
-        headline(&summary),
-        "PASSED: both thresholds passed, but 10.0 % of the requests failed, which no threshold \
-             covers, and 5.0 % of the requests were unanswered"
-    );
-}
-
-#[test]
 fn retries_are_shown_if_there_were_any() {
     let mut result = sample::result();
     assert!(!summary_text(&result).contains("Retries"));
@@ -159,11 +147,12 @@ fn missing_load_is_shown_with_its_reason() {
     }];
     summary.account[0].causes[0].amount = 120.0;
     (summary.verdict, summary.inconclusive) =
-        hyperscale_analysis::verdict(&[], &summary.account, None, 0.1);
+        verdict(&[], load_objection(&summary.account, None, 0.1).as_slice());
 
     let (text, junit) = (summary_text(&result), crate::junit(&result));
 
-    let reason = "60.0 % of the load is missing: all VUs were busy";
+    let reason =
+        "60.0 % of the load is missing: all VUs were busy; `run.max_missing` allows 10.0 %";
     assert!(text.starts_with(&format!("INCONCLUSIVE: {reason}")), "{text}");
     assert!(text.contains("browse: 200 iterations planned, 80 completed, 120 missing\n"), "{text}");
     assert!(text.contains("\n ! browse: raise `max_vus`"), "{text}");
@@ -220,7 +209,7 @@ fn the_warning_about_a_lost_worker_has_advice_that_needs_no_gate() {
     summary.account =
         vec![hyperscale_results::AccountView::new(plan, &plan.workflows[0], &account)];
     (summary.verdict, summary.inconclusive) =
-        hyperscale_analysis::verdict(&[], &summary.account, None, 0.1);
+        verdict(&[], load_objection(&summary.account, None, 0.1).as_slice());
 
     let text = summary_text(&result);
 

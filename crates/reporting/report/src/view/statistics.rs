@@ -15,7 +15,7 @@ const RELIABLE_FROM: u64 = 100;
 const MANY_ERRORS_ONE_IN: u64 = 20;
 
 /// The requests, error rate, and latencies of each step. A narrow view omits each `ExtraNumber`.
-pub(super) fn step_table(result: &JobResult, steps: &[StepSummary]) -> Table {
+pub(super) fn step_table(result: &JobResult, title: &'static str, steps: &[&StepSummary]) -> Table {
     let columns = [
         ("Step", Label),
         ("Requests", Number),
@@ -28,7 +28,7 @@ pub(super) fn step_table(result: &JobResult, steps: &[StepSummary]) -> Table {
         ("p99", Number),
         ("Max", Number),
     ];
-    let mut table = Table::new("Steps", &columns);
+    let mut table = Table::new(title, &columns);
 
     for step in steps {
         let StepSummary { name, totals, latency_us, .. } = step;
@@ -45,7 +45,10 @@ pub(super) fn step_table(result: &JobResult, steps: &[StepSummary]) -> Table {
         table.rows.push(row);
     }
 
-    if steps.iter().any(|step| (1..RELIABLE_FROM).contains(&step.latency_us.count)) {
+    if steps
+        .iter()
+        .any(|step| !step.is_preparation && (1..RELIABLE_FROM).contains(&step.latency_us.count))
+    {
         table.caption =
             format!("Percentiles of fewer than {RELIABLE_FROM} requests are not reliable.");
     }

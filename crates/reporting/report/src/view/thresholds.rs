@@ -1,8 +1,13 @@
 //! The thresholds of a report.
 
 use hyperscale_metrics::Unit;
-use hyperscale_results::{ThresholdView, amount, moment, nine_digits, plain};
+use hyperscale_results::{
+    FailedPeriod, ThresholdView, amount, job_time, moment, nine_digits, plain, pluralize,
+};
 use serde::Serialize;
+
+/// The JSON summary has all periods in which a threshold has failed.
+const TIMES_SHOWN: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -59,14 +64,19 @@ pub(super) fn rows(
                 format!("inconclusive: {reason}")
             });
             previous_reason = Some(reason);
+        } else if !threshold.failed_periods.is_empty() {
+            remarks.push(periods_text(&threshold.failed_periods));
+        } else if let Some(value) = threshold.value_with_failures {
+            remarks.push(format!(
+                "for successful requests; {} with failed ones",
+                amount(value, &threshold.unit)
+            ));
         } else if threshold.has_failed()
             && let Some(since_ms) = threshold.broken_since_ms
         {
             // The threshold has been failing since this time, which counts from the job's start.
             remarks.push(format!("detected at {}", moment(since_ms, load_started_ms)));
         }
-        // Hyperscale adds implicit thresholds, such as a limit on failed iterations. They can fail
-        // a test, but cannot make it pass.
         if threshold.is_implicit {
             remarks.push("(implicit)".to_owned());
         }
@@ -80,6 +90,21 @@ pub(super) fn rows(
         });
     }
     rows
+}
+
+/// The times in which a threshold with `every` has failed. Adjacent periods are joined.
+fn periods_text(periods: &[FailedPeriod]) -> String {
+    let mut times = Vec::new();
+    for adjacent in periods.chunk_by(|earlier, later| later.from_ms <= earlier.to_ms) {
+        if let (Some(first), Some(last)) = (adjacent.first(), adjacent.last()) {
+            times.push(format!("from {} to {}", job_time(first.from_ms), job_time(last.to_ms)));
+        }
+    }
+
+    match times.split_off(times.len().min(TIMES_SHOWN)).len() {
+        0 => format!("failed {}", times.join(", ")),
+        more => format!("failed {}, and {}", times.join(", "), pluralize(more as u64, "more time")),
+    }
 }
 
 /// A threshold speaks of "its" load where the verdict speaks of "the" load.

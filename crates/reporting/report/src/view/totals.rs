@@ -1,15 +1,13 @@
 //! The statistics of all steps together, and custom metrics.
 
 use hyperscale_metrics::{FlowMetric, MetricKind};
-use hyperscale_plan::{Load, Plan};
+use hyperscale_plan::{Load, Plan, SCRIPT_ERRORS};
 use hyperscale_results::{
     JobResult, Latency, MetricSummary, Summary, Totals, amount, bytes, count, length, plain, rate,
     share, us,
 };
 use serde::Serialize;
 
-use crate::failures::SCRIPT_ERRORS;
-use crate::headline::count_of;
 use crate::view::measured::Measured;
 use crate::view::table::{Cell, UNKNOWN};
 
@@ -118,6 +116,13 @@ fn iteration_text(result: &JobResult, measured: &Measured<'_>) -> String {
         text += &format!(" ({} by a late generator)", count(totals.dropped_late));
     }
     text
+}
+
+/// The total of a counter over all its tags, or 0 if the run does not have it.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is a count")]
+fn count_of(metrics: &[MetricSummary], counter: &str) -> u64 {
+    let total = metrics.iter().find(|metric| metric.name == counter && metric.tags.is_empty());
+    total.and_then(|metric| metric.values.get("count")).map_or(0, |count| *count as u64)
 }
 
 /// The measured calls of a script's `setup()` and `teardown()`, which are not iterations in k6.

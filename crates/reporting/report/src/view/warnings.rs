@@ -190,7 +190,7 @@ fn fast_failure_texts(result: &JobResult) -> Vec<String> {
 }
 
 /// Warnings about work that was still running when the load ended, and those of thresholds.
-fn unfinished_texts(JobResult { plan, summary, .. }: &JobResult) -> Vec<String> {
+fn unfinished_texts(JobResult { summary, .. }: &JobResult) -> Vec<String> {
     let totals = &summary.totals;
     let mut texts = Vec::new();
     if totals.iterations == 0 && totals.iterations_cut > 0 {
@@ -198,10 +198,6 @@ fn unfinished_texts(JobResult { plan, summary, .. }: &JobResult) -> Vec<String> 
     }
 
     texts.extend(limited(summary.steps.iter().filter_map(unanswered_text)));
-    if plan.policies.ignores_unanswered && totals.unanswered > 0 {
-        texts.push("as in k6, the script's metrics leave out unanswered requests".to_owned());
-    }
-
     for threshold in &summary.thresholds {
         if let Some(warning) = &threshold.warning {
             texts.push(format!("`{}`: {warning}", threshold.label()));

@@ -76,6 +76,8 @@ fn view() -> LiveView {
         is_implicit: false,
         is_value_assumed: false,
         has_failing_estimate: false,
+        value_with_failures: None,
+        failed_periods: Vec::new(),
         scope: String::new(),
         passed,
         not_judged: None,

@@ -68,6 +68,10 @@ fn add_source(test: &mut Test<'_>, key: &SourceKey, fields: Vec<String>) -> Data
     if let Some(pick) = key.pick {
         settings.push(("pick", Yaml::plain(pick)));
     }
+    // JMeter's plan is meant to end with its file.
+    if key.pick == Some("unique") {
+        settings.push(("on_end", Yaml::plain("stop")));
+    }
     test.data.push((name.clone(), Yaml::map(settings)));
 
     DataSource { name, fields }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use hyperscale_plan::{DataIndex, Datacenters, OnEnd, Pick, Plan, Workflow};
+use hyperscale_plan::{DataIndex, Datacenters, Pick, Plan, Workflow};
 
 use crate::compile::Compiler;
 use crate::compile::fields::Fields;
@@ -46,7 +46,7 @@ impl Compiler<'_> {
             if !Fields::of(node).has("per") {
                 self.warn_of_changing_row(plan, index, name, key.span);
             }
-            if source.pick == Pick::Unique && source.on_end == OnEnd::Stop {
+            if source.pick == Pick::Unique && !Fields::of(node).has("on_end") {
                 self.warn_of_too_few_rows(plan, index, name, key.span);
             }
         }
@@ -68,7 +68,7 @@ impl Compiler<'_> {
         if planned > rows {
             let draft = Draft::warning(span, format!("`{name}` has too few rows: {rows}"))
                 .note(format!("the load plans {planned} iterations, and each needs its own row"))
-                .note("VUs without a row stop; set `on_end: recycle` to reuse the rows");
+                .note("set `on_end: recycle` to reuse the rows, or `on_end: stop` to end the load with them");
             self.collector.push(draft.link("data"));
         }
     }
