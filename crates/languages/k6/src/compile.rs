@@ -49,8 +49,8 @@ pub fn compile(
     loaded: Loaded,
     sets: &[(String, String)],
 ) -> Result<(Compiled, Script), CompileError> {
+    loaded.refuse_errors()?;
     let mut compiler = Compiler::new(loaded)?;
-    compiler.refuse_errors()?;
     compiler.expand_scenarios();
     // The private key is a secret, so it must be gone before the options are copied into the
     // bundle.
@@ -108,10 +108,9 @@ impl Compiler {
         } = loaded;
         bundle.segment = numbering;
         // A refusal is a notice for which `hyperscale k6` does not run the test, such as a duration
-        // of 0. Unread keys are nested options that have no effect.
+        // of 0.
         notices.extend(notices::scenario_refusals(&scenarios, &options));
-        let mut warnings = notices::unread_keys(&options);
-        warnings.extend(inspected.warnings.iter().cloned());
+        let warnings = Vec::from_iter(inspected.warnings.iter().cloned());
 
         Ok(Self {
             name,
@@ -128,15 +127,6 @@ impl Compiler {
             notices,
             warnings,
         })
-    }
-
-    fn refuse_errors(&self) -> Result<(), OptionsError> {
-        for notice in &self.notices {
-            if let Notice::Error(text) = notice {
-                return Err(OptionsError::Refused(text.clone()));
-            }
-        }
-        Ok(())
     }
 
     /// Sets the option `scenarios`, even if the load is given by shortcuts such as `duration`.

@@ -126,8 +126,6 @@ pub enum OptionsError {
     UnusedSetting { setting: String, advice: &'static str },
     #[error("--set {path} has no effect beside the script's option `{option}`; change that option")]
     CompetingOption { path: &'static str, option: &'static str },
-    #[error("`hosts` must be an object, as in {{ 'shop.example.com': '10.0.0.7' }}")]
-    HostsNotAnObject,
     /// The text of a [`Notice::Error`](crate::Notice::Error).
     #[error("{0}")]
     Refused(String),

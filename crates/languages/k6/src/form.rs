@@ -43,8 +43,14 @@ pub enum Form {
     Segment,
     /// `0,1/3,1`.
     Sequence,
-    /// JSON that neither a flag nor a variable can give.
-    Structure,
+    /// A JSON object, which neither a flag nor a variable can give.
+    Object,
+    /// A JSON array, which neither a flag nor a variable can give.
+    Array,
+    /// `tls1.2`, or an object with `min` and `max`. Neither a flag nor a variable can give it.
+    TlsVersions,
+    /// Any JSON value, which neither a flag nor a variable can give.
+    Json,
 }
 
 /// A value that does not have the syntax of its setting.
@@ -66,6 +72,9 @@ pub enum FormError {
         /// What was given.
         value: Value,
     },
+    /// A JSON value has the wrong type. The message omits the value, which may have a private key.
+    #[error("expected {0}")]
+    Type(&'static str),
     /// An item lacks its name or its value.
     #[error("expected NAME{separator}VALUE, not `{text}`")]
     Pair {
@@ -144,8 +153,16 @@ impl Form {
             | Self::OneOf(_)
             | Self::Segment
             | Self::Sequence
-            | Self::Structure => Ok(json!(text)),
+            | Self::Object
+            | Self::Array
+            | Self::TlsVersions
+            | Self::Json => Ok(json!(text)),
         }
+    }
+
+    /// Whether a variable can give a value of this form.
+    pub(crate) const fn has_text_syntax(self) -> bool {
+        !matches!(self, Self::Object | Self::Array | Self::TlsVersions | Self::Json)
     }
 
     /// Validates a value against this form.
@@ -180,7 +197,16 @@ impl Form {
             Self::Dns => require(is_dns_object(value), "ttl, select and policy"),
             Self::Segment => Bounds::of_segment(value).map(drop).map_err(FormError::Bounds),
             Self::Sequence => Bounds::of_sequence(value).map(drop).map_err(FormError::Bounds),
-            Self::Structure => Ok(()),
+
+            Self::Object if !value.is_object() => {
+                Err(FormError::Type("an object, as in { NAME: VALUE }"))
+            }
+            Self::Array if !value.is_array() => Err(FormError::Type("a list, as in [ VALUE ]")),
+            Self::TlsVersions => require(
+                is_tls_versions(value),
+                "a version from tls1.0 to tls1.3, or an object with `min` and `max`",
+            ),
+            Self::Object | Self::Array | Self::Json => Ok(()),
         }
     }
 }
@@ -193,7 +219,24 @@ fn is_list_of(value: &Value, is_valid: fn(&str) -> bool) -> bool {
 
 fn is_dns_object(value: &Value) -> bool {
     let Value::Object(dns) = value else { return false };
-    dns.keys().all(|key| ["ttl", "select", "policy"].contains(&key.as_str()))
+    dns.iter().all(|(key, value)| match key.as_str() {
+        "ttl" => true,
+        "select" | "policy" => value.is_string(),
+        _ => false,
+    })
+}
+
+fn is_tls_versions(value: &Value) -> bool {
+    // An empty string selects the default.
+    let is_version = |value: &Value| {
+        ["", "tls1.0", "tls1.1", "tls1.2", "tls1.3"].iter().any(|name| value == name)
+    };
+    match value {
+        Value::Object(_) => {
+            [&value["min"], &value["max"]].iter().all(|bound| bound.is_null() || is_version(bound))
+        }
+        single => is_version(single),
+    }
 }
 
 fn is_network(text: &str) -> bool {

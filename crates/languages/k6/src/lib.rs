@@ -36,6 +36,7 @@ mod form;
 mod inspect;
 mod loaded;
 mod machine_readable;
+mod nested_options;
 #[cfg(test)]
 mod path_tests;
 mod policies;

@@ -16,6 +16,7 @@ use crate::duration::parse_duration_option;
 use crate::environment::Variables;
 use crate::error::{CompileError, MissingFunction, OptionsError, SourceError};
 use crate::inspect::{Disk, Inspection, inspect};
+use crate::nested_options::unread_keys;
 use crate::requirements::Requirements;
 use crate::scenario::{Scenario, scenarios};
 use crate::segment::Segment;
@@ -70,7 +71,7 @@ impl Loaded {
         let entry = bundled.bundle.modules.get(&bundled.bundle.entry);
         if exported.is_empty() && entry.is_some_and(|entry| declares_options(&entry.code)) {
             let text = "`options` is not exported and has no effect; write `export const options`";
-            notices.push(Notice::Warning(text.to_owned()));
+            notices.push(settings.mistake(text.to_owned()));
         }
 
         // Unknown options are dropped with a warning. In the merge, flags and variables override
@@ -78,6 +79,7 @@ impl Loaded {
         let script_options =
             settings.normalize_options(exported, "the script", &[Scope::Script], &mut notices);
         let mut options = settings.merge_options(&script_options, &mut notices);
+        notices.extend(unread_keys(&mut options, &settings));
         // `--scenario` and `--once` run only a part of the load.
         if let Some(selection) = settings.selection() {
             let warnings = selection.apply(&mut options).map_err(OptionsError::Selection)?;
@@ -100,6 +102,16 @@ impl Loaded {
             remote,
             archive: input.archive,
         })
+    }
+
+    /// Fails with the first of the notices that is an error.
+    pub(crate) fn refuse_errors(&self) -> Result<(), OptionsError> {
+        for notice in &self.notices {
+            if let Notice::Error(text) = notice {
+                return Err(OptionsError::Refused(text.clone()));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the scenarios of the whole test, each with a function that the script exports.
@@ -147,6 +159,7 @@ impl Loaded {
     ///
     /// If the options are wrong.
     pub fn requirements(&self) -> Result<Values, CompileError> {
+        self.refuse_errors()?;
         let scenarios = scenario::scale_to_segment(self.scenarios()?, self.segment()?.as_ref());
         let Requirements { duration, vus } = Requirements::of(&scenarios);
 
@@ -165,6 +178,7 @@ impl Loaded {
     /// If the options are wrong, or k6 could not run the archive.
     pub fn archive(&mut self, has_env: bool, fetch: Fetch<'_>) -> Result<Vec<u8>, CompileError> {
         // These calls only validate the options.
+        self.refuse_errors()?;
         self.scenarios()?;
         self.segment()?;
 
@@ -387,10 +401,14 @@ fn module_path(folder: &Path, name: &str) -> PathBuf {
     folder.join(Path::new(name).file_name().unwrap_or_default())
 }
 
-/// Whether compiled code has a variable `options` that describes a load.
+/// Whether compiled code has a variable `options`, or a misspelled one, that describes a test.
 fn declares_options(code: &str) -> bool {
-    code.split(" options = {").skip(1).filter_map(|rest| rest.split("};").next()).any(|options| {
-        ["vus:", "stages:", "scenarios:", "thresholds:"].iter().any(|key| options.contains(key))
+    [" options = {", " option = {", " Options = {"].iter().any(|declaration| {
+        let mut objects =
+            code.split(declaration).skip(1).filter_map(|rest| rest.split("};").next());
+        objects.any(|object| {
+            ["vus:", "stages:", "scenarios:", "thresholds:"].iter().any(|key| object.contains(key))
+        })
     })
 }
 

@@ -51,6 +51,7 @@ impl Scenario {
         check_keys(&mut values)?;
 
         let fields = Fields::new(&values);
+        check_types(fields)?;
         let load = executor::parse_load(fields)?;
         let default_grace = match load {
             // k6 has no graceful stop for this executor.
@@ -141,6 +142,19 @@ fn check_keys(scenario: &mut Values) -> Result<(), ScenarioError> {
         Some(key) => Err(ScenarioError::UnknownKey { key, known }),
         None => Ok(()),
     }
+}
+
+/// Refuses the values that would otherwise be read as if they were absent.
+fn check_types(fields: Fields<'_>) -> Result<(), ScenarioError> {
+    if fields.get("exec").is_some_and(|function| !function.is_string()) {
+        return Err(ScenarioError::Type { key: "exec", expected: "the name of a function" });
+    }
+    for key in ["env", "tags", "options"] {
+        if fields.get(key).is_some_and(|value| !value.is_object()) {
+            return Err(ScenarioError::Type { key, expected: "an object" });
+        }
+    }
+    Ok(())
 }
 
 /// Of [`LOAD_DEFINITIONS`], only `iterations` and `duration` go together.

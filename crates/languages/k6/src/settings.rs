@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use hyperscale_plan::Secrets;
 use hyperscale_protocol::Registry;
 use hyperscale_script::Dialect;
+use hyperscale_yaml::{misspelled, nearest};
 use serde_json::Value;
 
 use self::dotenv::Dotenv;
@@ -35,6 +36,9 @@ pub(crate) const REPLACES_SCENARIOS: &str = "replaces all `scenarios`";
 
 /// The options that keep load away from a server.
 const BLOCKING_OPTIONS: [&str; 2] = ["blacklistIPs", "blockHostnames"];
+
+/// The keys of an arrival rate, which have no shortcuts outside of a scenario.
+const ARRIVAL_RATE_KEYS: [&str; 3] = ["rate", "startRate", "preAllocatedVUs"];
 
 /// The settings of one command, by source.
 #[derive(Debug, Clone, Default)]
@@ -145,7 +149,7 @@ impl Settings {
         };
 
         // Structures such as `thresholds` have no syntax for variables.
-        if setting.form == Form::Structure && matches!(setting.effect, Effect::Applied(_)) {
+        if !setting.form.has_text_syntax() && matches!(setting.effect, Effect::Applied(_)) {
             return Ok(Some(no_effect(name, &format!(" here; use the option `{}`", setting.key))));
         }
 
@@ -209,7 +213,7 @@ impl Settings {
         // `normalize_case` corrects the known keys in place, and returns the unknown ones.
         for name in normalize_case(&mut given, &known) {
             given.shift_remove(&name);
-            notices.push(Self::unknown_option_notice(source, &name));
+            notices.push(self.unknown_option_notice(source, &name, &known));
         }
 
         // Archives write an unset `dns` as an object of `null`s.
@@ -234,12 +238,27 @@ impl Settings {
         given
     }
 
-    /// An unknown option is an error if it looks like one that keeps load away from a server.
-    fn unknown_option_notice(source: &str, name: &str) -> Notice {
+    /// Scripts may keep their own values among the options, so an unknown one is a mistake only if
+    /// it resembles a `known` one. No command ignores one that could keep load away from a server.
+    fn unknown_option_notice(&self, source: &str, name: &str, known: &[&str]) -> Notice {
         let text = format!("{source} has an unknown option `{name}`");
-        match hyperscale_yaml::nearest(name, BLOCKING_OPTIONS) {
-            Some(meant) => Notice::Error(format!("{text}; did you mean `{meant}`?")),
-            None => Notice::Warning(text),
+        if let Some(meant) = nearest(name, BLOCKING_OPTIONS) {
+            Notice::Error(format!("{text}; did you mean `{meant}`?"))
+        } else if ARRIVAL_RATE_KEYS.contains(&name) {
+            self.mistake(format!("{text}; move it into an entry of `scenarios`"))
+        } else if let Some(meant) = misspelled(name, known.iter().copied()) {
+            self.mistake(format!("{text}; did you mean `{meant}`?"))
+        } else {
+            Notice::Warning(text)
+        }
+    }
+
+    /// The notice for a mistake that removes a part of the test. k6 runs such a test, and so does
+    /// `hyperscale k6`.
+    pub(crate) const fn mistake(&self, text: String) -> Notice {
+        match self.dialect {
+            Dialect::Own => Notice::Error(text),
+            Dialect::K6 => Notice::Warning(text),
         }
     }
 

@@ -117,7 +117,7 @@ const NO_EXTENSIONS: &str = "extensions of k6 are not downloaded";
 #[rustfmt::skip]
 pub const SETTINGS: &[Setting] = {
     use Effect::{Applied, AppliedInK6, Ignored};
-    use Form::{Addresses, Count, Dns, Each, List, Networks, OneOf, Segment, Sequence, Stages, Stats, Structure, Switch, Tags, Text, Time};
+    use Form::{Addresses, Array, Count, Dns, Each, Json, List, Networks, Object, OneOf, Segment, Sequence, Stages, Stats, Switch, Tags, Text, Time, TlsVersions};
     use Scope::{Global, Later, Loading, Machine, Output, Run, Script};
     &[
     row(Script, "paused", "paused", "K6_PAUSED", Switch, AppliedInK6("Wait until the REST API starts the test")).short('p'),
@@ -125,7 +125,7 @@ pub const SETTINGS: &[Setting] = {
     row(Script, "duration", "duration", "K6_DURATION", Time, Applied("Duration, such as 30s")).short('d'),
     row(Script, "iterations", "iterations", "K6_ITERATIONS", Count, Applied("Total number of iterations")).short('i'),
     row(Script, "stages", "stage", "K6_STAGES", Stages, Applied("Add a ramp stage. For example, 30s:20 ramps to 20 VUs over 30 seconds; repeatable")).short('s'),
-    row(Script, "scenarios", "", "", Structure, Applied("")),
+    row(Script, "scenarios", "", "", Object, Applied("")),
     row(Script, "executionSegment", "execution-segment", "K6_EXECUTION_SEGMENT", Segment, Applied("Part of the load to send, such as 25% or 1/3:2/3")),
     row(Script, "executionSegmentSequence", "execution-segment-sequence", "K6_EXECUTION_SEGMENT_SEQUENCE", Sequence, Applied("Boundaries of all execution segments, such as 0,1/3,2/3,1")),
     row(Script, "noSetup", "no-setup", "K6_NO_SETUP", Switch, Applied("Do not call setup()")),
@@ -140,20 +140,20 @@ pub const SETTINGS: &[Setting] = {
     row(Script, "batchPerHost", "batch-per-host", "K6_BATCH_PER_HOST", Count, Applied("Maximum number of parallel requests per host in http.batch()")),
     row(Script, "httpDebug", "http-debug", "K6_HTTP_DEBUG", Text, Applied("Log each request and response; with =full, also their bodies")),
     row(Script, "insecureSkipTLSVerify", "insecure-skip-tls-verify", "K6_INSECURE_SKIP_TLS_VERIFY", Switch, Applied("Skip TLS certificate verification")),
-    row(Script, "tlsCipherSuites", "", "K6_TLS_CIPHER_SUITES", Structure, Applied("")),
-    row(Script, "tlsVersion", "", "", Structure, Applied("")),
-    row(Script, "tlsAuth", "", "K6_TLSAUTH", Structure, Applied("")),
+    row(Script, "tlsCipherSuites", "", "K6_TLS_CIPHER_SUITES", Array, Applied("")),
+    row(Script, "tlsVersion", "", "", TlsVersions, Applied("")),
+    row(Script, "tlsAuth", "", "K6_TLSAUTH", Array, Applied("")),
     row(Script, "throw", "throw", "K6_THROW", Switch, Applied("Throw an exception if a request fails")).short('w'),
-    row(Script, "thresholds", "", "K6_THRESHOLDS", Structure, Applied("")),
+    row(Script, "thresholds", "", "K6_THRESHOLDS", Object, Applied("")),
     row(Script, "blacklistIPs", "blacklist-ip", "K6_BLACKLIST_IPS", Networks, Applied("Network that requests must not reach; repeatable")),
     row(Script, "blockHostnames", "block-hostnames", "K6_BLOCK_HOSTNAMES", List, Applied("Host that requests must not reach, such as *.example.com; repeatable")),
-    row(Script, "hosts", "", "K6_HOSTS", Structure, Applied("")),
+    row(Script, "hosts", "", "K6_HOSTS", Object, Applied("")),
     row(Script, "noConnectionReuse", "no-connection-reuse", "K6_NO_CONNECTION_REUSE", Switch, Applied("Open a connection for each request")),
     row(Script, "noVUConnectionReuse", "no-vu-connection-reuse", "K6_NO_VU_CONNECTION_REUSE", Switch, Applied("Close a VU's connections after each iteration")),
     row(Script, "minIterationDuration", "min-iteration-duration", "K6_MIN_ITERATION_DURATION", Time, Applied("Minimum duration of an iteration")),
     // `k6 run` does not read it either.
-    row(Script, "cloud", "", "", Structure, Applied("")),
-    row(Script, "ext", "", "", Structure, Applied("")),
+    row(Script, "cloud", "", "", Json, Applied("")),
+    row(Script, "ext", "", "", Object, Applied("")),
     row(Script, "summaryTrendStats", "summary-trend-stats", "K6_SUMMARY_TREND_STATS", Stats, Applied("Statistics to show for trend metrics in the summary, such as 'avg,p(99)'")),
     row(Script, "summaryTimeUnit", "summary-time-unit", "K6_SUMMARY_TIME_UNIT", OneOf(&["s", "ms", "us"]), Applied("Time unit for the summary: s, ms or us")),
     row(Script, "systemTags", "system-tags", "K6_SYSTEM_TAGS", List, Applied("System tags to add to metrics, such as status,method")),
@@ -180,7 +180,7 @@ pub const SETTINGS: &[Setting] = {
     row(Run, "noUsageReport", "no-usage-report", "K6_NO_USAGE_REPORT", Switch, Applied("Send no usage report; Hyperscale never sends one")),
     row(Run, "webDashboard", "", "K6_WEB_DASHBOARD", Switch, AppliedInK6("")),
     row(Run, "noArchiveUpload", "", "K6_NO_ARCHIVE_UPLOAD", Switch, Ignored(NO_CLOUD)),
-    row(Run, "collectors", "", "", Structure, Ignored("set up outputs with --out and their variables")),
+    row(Run, "collectors", "", "", Json, Ignored("set up outputs with --out and their variables")),
     row(Output, "k6-csv", "", "K6_CSV_", Text, Applied("")),
     row(Output, "k6-influxdb", "", "K6_INFLUXDB_", Text, Applied("")),
     row(Output, "k6-opentelemetry", "", "K6_OTEL_", Text, Applied("")),

@@ -80,6 +80,8 @@ pub enum InvalidThreshold {
     Syntax { metric: String, text: String },
     #[error("invalid threshold expression {text:?} for {metric}: it has no such value")]
     Aggregation { metric: String, text: String },
+    #[error("threshold on {metric}: `abortOnFail` must be true or false, not {value}")]
+    Abort { metric: String, value: Value },
     #[error(transparent)]
     Delay(#[from] InvalidDuration),
 }
@@ -227,6 +229,16 @@ fn parse_threshold(
             text: text.to_owned(),
         });
     };
+    let abort = match &condition["abortOnFail"] {
+        Value::Null => false,
+        Value::Bool(abort) => *abort,
+        other => {
+            return Err(InvalidThreshold::Abort {
+                metric: metric.to_owned(),
+                value: other.clone(),
+            });
+        }
+    };
     let abort_delay = match &condition["delayAbortEval"] {
         Value::Null => Duration::ZERO,
         delay => parse_duration(delay)?,
@@ -246,7 +258,7 @@ fn parse_threshold(
         unit: aggregate.unit(kind, &unit),
         // The series of a submetric has only the matching samples, so it needs no filter.
         filter: Filter::default(),
-        abort: condition["abortOnFail"] == true,
+        abort,
         after: abort_delay,
         // The threshold covers the whole test, and need not fail for a while before it aborts.
         during: None,

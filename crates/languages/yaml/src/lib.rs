@@ -43,11 +43,11 @@ mod yaml;
 pub use compile::script_bandwidth_warnings;
 pub use compile::{
     Adjustments, CallerError, CompileOptions, Compiled, FileRole, ReadFile, ReadScript, ScriptCode,
-    ThresholdError, built_in_threshold, check, compile, compile_adjusted, file_role, no_scripts,
-    unsupported_override,
+    ThresholdError, built_in_threshold, check, compile, compile_adjusted, file_role,
+    keep_one_row_per_name, no_scripts, unsupported_override,
 };
 pub use diagnostics::{DIAGNOSTICS_MAX, Diagnostic, Diagnostics, Location, Paint, Severity};
-pub use hyperscale_expr::nearest;
+pub use hyperscale_expr::{misspelled, nearest};
 pub use hyperscale_plan::limits::FileTooLarge;
 pub use reference::{ReferencePage, ReferenceTopic, json_schema, reference};
 pub use suggestions::{is_k6_script, url_without_scheme};

@@ -82,7 +82,7 @@ pub use operators::{TimeVariables, is_time};
 pub use pattern::{InvalidPattern, PatternKind};
 pub use pattern_error::PatternError;
 pub use rows::{RowError, RowIndex};
-pub use suggest::{Note, is_among, list_names, nearest};
+pub use suggest::{Note, is_among, list_names, misspelled, nearest};
 pub use text::jwt_claims;
 
 /// Evaluation of compiled expressions.

@@ -4,6 +4,8 @@ use std::fmt::{self, Write as _};
 
 /// Longer names are not compared: the cost is the product of both lengths.
 const NEAREST_CHARS_MAX: usize = 48;
+/// Two edits turn a name of this length into an unrelated word.
+const SHORT_NAME_CHARS_MAX: usize = 7;
 /// The number of names that a message lists.
 const LISTED_NAMES_MAX: usize = 30;
 
@@ -67,6 +69,16 @@ pub fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Opti
         .map(|(_, candidate)| candidate)
 }
 
+/// The known name of which `name` is almost certainly a misspelling. This is stricter than
+/// [`nearest`], for formats in which an unknown name is not a mistake by itself.
+#[must_use]
+pub fn misspelled<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let letters = name.replace(['_', '-'], "");
+    let meant = nearest(&letters, known)?;
+    let edits_max = if meant.len() <= SHORT_NAME_CHARS_MAX { 1 } else { 2 };
+    (distance(&letters, meant) <= edits_max).then_some(meant)
+}
+
 /// Returns whether `name` is one of the space-separated `names`, ignoring case and punctuation.
 #[must_use]
 pub fn is_among(name: &str, names: &str) -> bool {
@@ -104,5 +116,15 @@ mod tests {
         assert_eq!(nearest("stagse", known), Some("stages"));
         assert_eq!(nearest("maxvus", known), Some("max_vus"));
         assert_eq!(nearest("colour", known), None);
+    }
+
+    #[test]
+    fn another_short_word_is_not_a_misspelling() {
+        let known = ["ext", "stages", "thresholds"];
+
+        assert_eq!(misspelled("stage", known), Some("stages"));
+        assert_eq!(misspelled("Tresh_old", known), Some("thresholds"));
+        assert_eq!(misspelled("env", known), None);
+        assert_eq!(misspelled("status", known), None);
     }
 }

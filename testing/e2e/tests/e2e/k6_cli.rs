@@ -137,7 +137,9 @@ fn what_is_not_applied_is_reported_or_refused() {
     own(&world, "$K6 run b.js").refuses(104, &["`noCookiesReset` is invalid"]);
     own(&world, "$K6 cloud run a.js").refuses(255, &["k6 cloud", "--gate"]);
     world.run(["run", "b.js"]).refuses(104, &["`noCookiesReset` is invalid"]);
-    world.run(["run", "a.js", "-o", "json=s.json"]).refuses(0, &["k6-json="]);
+    world.run(["run", "a.js"]).refuses(104, &["did you mean `vus`?"]);
+    world.write("e.js", EMPTY);
+    world.run(["run", "e.js", "-o", "json=s.json"]).refuses(0, &["k6-json="]);
 }
 
 #[needs("k6")]

@@ -38,10 +38,6 @@ fn apply_http_options(plan: &mut Plan, options: &Values) -> Result<(), OptionsEr
 }
 
 fn add_hosts(net: &mut NetSettings, options: &Values) -> Result<(), OptionsError> {
-    if options.get("hosts").is_some_and(|hosts| !hosts.is_object()) {
-        return Err(OptionsError::HostsNotAnObject);
-    }
-
     for (name, address) in entries(options, "hosts") {
         let text = address.as_str().unwrap_or_default();
         let address =

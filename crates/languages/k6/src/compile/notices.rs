@@ -1,7 +1,5 @@
 //! Finds options that are well-formed, but will not do what their author expects.
 
-use serde_json::{Map, Value};
-
 use crate::scenario::Scenario;
 use crate::settings::Notice;
 use crate::table::{Values, entries};
@@ -24,29 +22,4 @@ pub(super) fn scenario_refusals(scenarios: &[Scenario], options: &Values) -> Vec
         }
     }
     refusals
-}
-
-/// Warnings about nested option keys that have no effect.
-pub(super) fn unread_keys(options: &Values) -> Vec<String> {
-    let mut warnings = Vec::new();
-    let mut check = |place: &str, object: &Value, known: &[&str]| {
-        let keys = object.as_object().into_iter().flat_map(Map::keys);
-        let unknown = keys.filter(|key| !known.contains(&key.as_str()));
-        warnings.extend(unknown.map(|key| format!("`{place}`: `{key}` has no effect here")));
-    };
-
-    let option = |name: &str| options.get(name).unwrap_or(&Value::Null);
-    let own = ["run", "defaults", "labels", "likeK6", "notSecret", "isolate", "memory", "stretch"];
-    check("ext.hyperscale", &option("ext")["hyperscale"], &own);
-    check("tlsVersion", option("tlsVersion"), &["min", "max"]);
-    for (name, scenario) in entries(options, "scenarios") {
-        check(&format!("scenarios.{name}.options"), &scenario["options"], &["browser"]);
-    }
-    for (name, conditions) in entries(options, "thresholds") {
-        for condition in conditions.as_array().into_iter().flatten() {
-            let known = ["threshold", "abortOnFail", "delayAbortEval"];
-            check(&format!("thresholds.{name}"), condition, &known);
-        }
-    }
-    warnings
 }

@@ -34,6 +34,8 @@ pub enum ScenarioError {
     NotAnInteger { key: &'static str, value: Value },
     #[error("{key} must be a number, not {value}")]
     NotANumber { key: &'static str, value: Value },
+    #[error("{key} must be {expected}")]
+    Type { key: &'static str, expected: &'static str },
     #[error("{key} is too large")]
     TooLarge { key: &'static str },
     #[error(transparent)]

@@ -13,7 +13,7 @@ pub enum Notice {
     Warning(String),
     /// Ignoring the setting would change the test, so `hyperscale k6` refuses to run it.
     Refusal(String),
-    /// Ignoring the setting could harm someone, so no command runs the test.
+    /// The setting is invalid or a plain mistake, so the command does not run the test.
     Error(String),
 }
 

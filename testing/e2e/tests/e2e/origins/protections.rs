@@ -14,7 +14,7 @@ fn an_invalid_block_list_is_refused_before_any_load() {
         ("blacklistIPs: '127.0.0.0/8'", "`blacklistIPs` is invalid"),
         ("blacklistIP: ['127.0.0.0/8']", "did you mean `blacklistIPs`"),
         ("blockHostnames: 'localhost'", "`blockHostnames` is invalid"),
-        ("hosts: ['shop.test']", "`hosts` must be an object"),
+        ("hosts: ['shop.test']", "`hosts` is invalid: expected an object"),
         ("rps: 'few'", "`rps` is invalid"),
     ] {
         let code = format!(
