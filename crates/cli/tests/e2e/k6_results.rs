@@ -197,3 +197,24 @@ fn the_options_come_from_init_code_in_compatibility_mode() {
         assert_eq!(ended.stderr.matches("an iteration").count(), 3, "{ended}");
     }
 }
+
+#[test]
+fn a_scenario_gets_the_part_of_rps_that_the_others_do_not_use() {
+    let world = World::new();
+    let target = world.target();
+    let script = format!(
+        "import http from 'k6/http';
+         const once = {{ executor: 'shared-iterations', iterations: 1 }};
+         const load = {{ executor: 'constant-vus', vus: 2, duration: '2s' }};
+         export const options = {{ rps: 20, scenarios: {{ a: once, b: once, c: once, load }} }};
+         export default () => http.get('{}');",
+        target.url("/json")
+    );
+    world.write("rps.js", script);
+
+    world.run(["run", "rps.js"]).expect(0);
+
+    // An equal part of the rate would allow 15 requests.
+    let requests = target.counted().requests;
+    assert!((22..=48).contains(&requests), "{requests}");
+}

@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use hyperscale_engine::{Vu, exchange};
 use hyperscale_net::clock;
-use hyperscale_plan::{Load, Workflow};
 use hyperscale_protocol_http::{IdleLimits, UrlAuth};
 use hyperscale_script::{Difference, HttpOptions, HttpRequest, HttpResponse, Reply};
 use tokio::task::yield_now;
@@ -26,7 +25,6 @@ use crate::host::VuHost;
 use crate::http_metrics::Hop;
 use crate::op::ScriptOp;
 use crate::settings::Settings;
-use crate::source::Source;
 use crate::urls::as_k6_shows;
 
 // These are the defaults of k6.
@@ -34,9 +32,6 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 const DEFAULT_MAX_REDIRECTS: u32 = 10;
 const DEFAULT_BATCH: usize = 20;
 const DEFAULT_BATCH_PER_HOST: usize = 6;
-
-/// The time between requests if a core's part of the option `rps` is too small to compute it.
-const FALLBACK_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// Sends one request or a batch. With the option `throw`, a failed request becomes an exception.
 pub(crate) async fn send_requests(
@@ -145,8 +140,8 @@ async fn send_request(
     op: &ScriptOp,
 ) -> Box<HttpResponse> {
     let settings = &op.source.settings;
-    if let Some(rate) = settings.rps.filter(|rate| *rate > 0.0) {
-        Box::pin(wait_for_rate_limit(vu, rate, &op.source)).await;
+    if let Some(limit) = &op.source.rate_limit {
+        Box::pin(limit.wait(&vu.run)).await;
     }
 
     // The parameters are taken out, so that they can be read while the request is changed.
@@ -168,21 +163,6 @@ async fn send_request(
     request.options = given_params;
     response.request = request;
     response
-}
-
-/// Waits until the option `rps` allows another request. Scenarios get equal parts of the rate, and
-/// each core gets its fraction of the scenario's load.
-async fn wait_for_rate_limit(vu: &Vu, rate: f64, source: &Source) {
-    let is_scenario = |workflow: &&Workflow| !matches!(workflow.load, Load::Once { .. });
-    let scenarios = vu.run.plan().workflows.iter().filter(is_scenario).count().max(1);
-    #[expect(clippy::cast_precision_loss, reason = "there are few scenarios")]
-    let rate_of_core = rate * vu.run.slice.share() / scenarios as f64;
-    let interval = Duration::try_from_secs_f64(1.0 / rate_of_core).unwrap_or(FALLBACK_INTERVAL);
-
-    let now = clock::now();
-    let send_at = source.next_request.get().map_or(now, |next| next.max(now));
-    source.next_request.set(Some(send_at + interval));
-    clock::sleep_until(send_at).await;
 }
 
 /// Sends a request, follows its redirects, and returns the last response. As in k6, each hop counts

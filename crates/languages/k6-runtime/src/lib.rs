@@ -28,6 +28,7 @@ mod moves;
 mod op;
 mod operations;
 mod protocol_call;
+mod rate_limit;
 mod request_cache;
 mod request_parts;
 mod runtime;

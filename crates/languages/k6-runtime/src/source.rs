@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
 
 use hyperscale_engine::{Run, Work};
 use hyperscale_model::BlobHash;
@@ -22,6 +21,7 @@ use serde::Deserialize as _;
 use crate::error::SourceError;
 use crate::metadata::SampledVus;
 use crate::meters::Meters;
+use crate::rate_limit::RateLimit;
 use crate::request_cache::RequestCache;
 use crate::settings::Settings;
 use crate::setup_data::CallArgument;
@@ -76,8 +76,8 @@ pub(crate) struct Source {
     pub(crate) requests: RefCell<RequestCache>,
     /// One program for every `VUS_PER_REALM` VUs.
     programs: RefCell<BTreeMap<u64, Rc<Program>>>,
-    /// The earliest time of the next request, with the option `rps`.
-    pub(crate) next_request: Cell<Option<Instant>>,
+    /// Present with the option `rps`.
+    pub(crate) rate_limit: Option<Arc<RateLimit>>,
 }
 
 /// The scripts that the steps of a workflow call, each read once.
@@ -117,7 +117,7 @@ impl Sources {
     }
 
     /// Reads a script's bundle, which the client has uploaded with its modules and options.
-    fn read(&self, step: &ScriptStep, work: &Work) -> Result<Source, SourceError> {
+    fn read(&self, step: &ScriptStep, work: &Arc<Work>) -> Result<Source, SourceError> {
         let script = work.plan.scripts.get(step.script.get()).ok_or(SourceError::MissingScript)?;
         // `blobs` has the uploaded files of the job, by their hashes.
         let bytes = work.blobs.get(&script.bundle).ok_or(SourceError::MissingCode)?;
@@ -130,6 +130,9 @@ impl Sources {
         if matches!(step.part, ScriptPart::Setup | ScriptPart::Teardown) {
             limits.memory = Limits::MEMORY_MAX;
         }
+
+        let rate = settings.rps.filter(|rate| *rate > 0.0);
+        let rate_limit = rate.map(|rate| RateLimit::join(work, script.bundle, rate));
 
         let environment = environment_json(&bundle, work);
         let has_scenario_env = step.part == ScriptPart::Iteration && !step.env.is_empty();
@@ -147,7 +150,7 @@ impl Sources {
             warned: Cell::default(),
             requests: RefCell::default(),
             programs: RefCell::default(),
-            next_request: Cell::new(None),
+            rate_limit,
         })
     }
 
