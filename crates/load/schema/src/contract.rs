@@ -7,15 +7,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use url::Url;
 
-use crate::Validator;
+use crate::error::{FILES_MAX, SchemaError};
 use crate::keywords::is_restriction;
+use crate::{Validator, references};
 
 /// The URL of a contract's first schema. Its folders leave room for references with `..`.
 pub(crate) const ROOT_URL: &str = "file:///1/2/3/4/5/6/7/8/schema";
 /// The key of a response that applies to every status without a more specific one.
 pub(crate) const ANY_STATUS: &str = "default";
-/// Maximum number of files of one schema. Each further file compiles the schema again.
-const FILES_MAX: usize = 200;
 
 /// The schemas that the responses of one request must match.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -29,27 +28,10 @@ pub struct Contract {
 pub(crate) struct AllowedResponse {
     /// A code such as `200`, a class such as `2XX`, or [`ANY_STATUS`].
     pub(crate) status: String,
+    /// A type or a range such as `image/*`. It is empty if the response lists none.
     pub(crate) media_type: String,
-    /// The URL of the body's schema, or `None` if any body is allowed.
+    /// The URL of the body's schema, or `None` if the body is not JSON.
     pub(crate) schema: Option<String>,
-}
-
-/// Why a schema cannot be used. The message follows the name of its file.
-#[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages describe the variants")]
-pub enum SchemaError {
-    #[error("it refers to {0}, which is never downloaded; save that file, and refer to its path")]
-    Remote(String),
-    #[error("it refers to `{path}`: {cause}")]
-    Unreadable { path: String, cause: String },
-    #[error(
-        "it has no keyword such as `type`, `required` or `properties`, so every response would match"
-    )]
-    Unrestricted,
-    #[error("it refers to more than {FILES_MAX} files")]
-    TooManyFiles,
-    #[error("it is not a valid JSON Schema: {0}")]
-    Invalid(String),
 }
 
 impl Contract {
@@ -64,36 +46,68 @@ impl Contract {
         read: &mut dyn FnMut(&str) -> Result<Value, String>,
     ) -> Result<Self, SchemaError> {
         // JSON Schema ignores unknown keywords, so even a sample response is a valid schema.
-        if schema.as_object().is_some_and(|members| !members.keys().any(|key| is_restriction(key)))
-        {
+        let is_unrestricted = schema
+            .as_object()
+            .is_some_and(|members| !members.keys().any(|key| is_restriction(key)));
+        if is_unrestricted {
             return Err(SchemaError::Unrestricted);
         }
 
-        // Published schemas have a web address as their ID, and refer to their neighbors by name.
-        let id = schema["$id"].as_str().or(schema["id"].as_str());
-        let bases = [Some(ROOT_URL), id].map(|base| Url::parse(base?).ok());
+        let mut documents = Documents::new(schema, read);
+        references::follow_all(&mut documents)?;
 
-        let response = AllowedResponse {
+        let responses = vec![AllowedResponse {
             status: ANY_STATUS.to_owned(),
             media_type: String::new(),
             schema: Some(ROOT_URL.to_owned()),
-        };
-        let documents = BTreeMap::from([(ROOT_URL.to_owned(), schema)]);
-        let mut contract = Self { documents, responses: vec![response] };
-
-        while contract.documents.len() <= FILES_MAX {
-            let missing = match Validator::new(&contract) {
-                Err(SchemaError::Remote(url)) => url,
+        }];
+        loop {
+            let contract =
+                Self { documents: documents.by_url.clone(), responses: responses.clone() };
+            match Validator::new(&contract) {
+                // This reports a file that cannot be read, or reads one below a nested `$id`.
+                Err(SchemaError::Remote(url)) if !documents.has(&url) => {
+                    documents.get_or_read(&url)?;
+                }
                 result => return result.map(|_| contract),
-            };
-            let Some(path) = bases.iter().flatten().find_map(|base| relative_path(base, &missing))
-            else {
-                return Err(SchemaError::Remote(missing));
-            };
-            let document = read(&path).map_err(|cause| SchemaError::Unreadable { path, cause })?;
-            contract.documents.insert(missing, document);
+            }
         }
-        Err(SchemaError::TooManyFiles)
+    }
+}
+
+/// The files of a schema that have been read so far.
+pub(crate) struct Documents<'r> {
+    by_url: BTreeMap<String, Value>,
+    /// The URLs of the first schema, to which the paths of the other files are relative.
+    bases: Vec<Url>,
+    read: &'r mut dyn FnMut(&str) -> Result<Value, String>,
+}
+
+impl<'r> Documents<'r> {
+    fn new(schema: Value, read: &'r mut dyn FnMut(&str) -> Result<Value, String>) -> Self {
+        // Published schemas have a web address as their ID, and refer to their neighbors by name.
+        let id = schema["$id"].as_str().or(schema["id"].as_str());
+        let bases = [ROOT_URL].into_iter().chain(id).flat_map(Url::parse).collect();
+        Self { by_url: BTreeMap::from([(ROOT_URL.to_owned(), schema)]), bases, read }
+    }
+
+    fn has(&self, url: &str) -> bool {
+        self.by_url.contains_key(url) || self.bases.iter().any(|base| base.as_str() == url)
+    }
+
+    pub(crate) fn get_or_read(&mut self, url: &str) -> Result<&Value, SchemaError> {
+        if !self.has(url) {
+            if self.by_url.len() >= FILES_MAX {
+                return Err(SchemaError::TooManyFiles);
+            }
+            let path = self.bases.iter().find_map(|base| relative_path(base, url));
+            let path = path.ok_or_else(|| SchemaError::Remote(url.to_owned()))?;
+            let document =
+                (self.read)(&path).map_err(|cause| SchemaError::Unreadable { path, cause })?;
+            self.by_url.insert(url.to_owned(), document);
+        }
+        // Only the `$id` of the first schema is known without being a key.
+        Ok(self.by_url.get(url).unwrap_or(&self.by_url[ROOT_URL]))
     }
 }
 

@@ -3,11 +3,13 @@
 //! Only the keywords that restrict a value are kept, and only the schemas that are used. Workers
 //! therefore get little of a large document, and a mistake elsewhere in it does no harm.
 
+use std::collections::BTreeMap;
+
 use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value, json};
 
 use crate::OperationError;
-use crate::keywords::{PLAIN, WITH_NAMED_SCHEMAS, WITH_SCHEMAS};
+use crate::keywords::{PLAIN, WITH_NAMED_SCHEMAS, WITH_SCHEMAS, check_keyword};
 
 /// Maximum length of a chain of references, which can be a cycle.
 const REFERENCES_MAX: usize = 20;
@@ -35,17 +37,18 @@ pub(crate) struct Converter<'d> {
     document: &'d Value,
     /// Each of them becomes the definition whose name is its position.
     schemas: Vec<&'d Value>,
+    /// The position of each schema, by its address.
+    positions: BTreeMap<*const Value, usize>,
 }
 
 impl<'d> Converter<'d> {
     pub(crate) const fn new(document: &'d Value) -> Self {
-        Self { document, schemas: Vec::new() }
+        Self { document, schemas: Vec::new(), positions: BTreeMap::new() }
     }
 
     /// Adds a schema, and returns its reference in the result.
     pub(crate) fn add(&mut self, schema: &'d Value) -> String {
-        let known = self.schemas.iter().position(|known| std::ptr::eq(*known, schema));
-        let position = known.unwrap_or_else(|| {
+        let position = self.positions.entry(std::ptr::from_ref(schema)).or_insert_with(|| {
             self.schemas.push(schema);
             self.schemas.len() - 1
         });
@@ -70,6 +73,7 @@ impl<'d> Converter<'d> {
 
         let mut converted = Map::new();
         for (name, value) in keywords {
+            check_keyword(name)?;
             if let Some(value) = self.convert_keyword(name, value, schema)? {
                 converted.insert(name.clone(), value);
             }

@@ -9,12 +9,15 @@
 
 mod contract;
 mod dialect;
+mod error;
 mod keywords;
 mod mismatch;
 mod operation;
+mod references;
 mod validator;
 
-pub use crate::contract::{Contract, SchemaError};
+pub use crate::contract::Contract;
+pub use crate::error::SchemaError;
 pub use crate::mismatch::Mismatch;
 pub use crate::operation::{Operation, OperationError};
 pub use crate::validator::Validator;

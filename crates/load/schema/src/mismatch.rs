@@ -13,6 +13,14 @@ pub enum Mismatch {
     /// The operation has no response with this status.
     #[error("the operation does not list the status {0}")]
     UnlistedStatus(u16),
+    /// The operation's response with this status has other media types.
+    #[error("the operation does not list the content type `{0}` for this status")]
+    UnlistedMediaType(String),
+    /// A successful response has a body, of which the operation says nothing.
+    #[error(
+        "the operation describes no body for the status {0}; add its `content` to the document"
+    )]
+    UndescribedBody(u16),
     /// The body cannot be parsed.
     #[error("the body is not JSON: {0}")]
     NotJson(serde_json::Error),
@@ -45,6 +53,8 @@ impl Mismatch {
     pub fn summary(&self) -> String {
         match self {
             Self::UnlistedStatus(status) => format!("status {status} is not listed"),
+            Self::UnlistedMediaType(_) => "the content type is not listed".to_owned(),
+            Self::UndescribedBody(status) => format!("status {status} has no described body"),
             Self::NotJson(_) => "the body is not JSON".to_owned(),
             Self::Value { field, .. } => format!("at {field}"),
         }

@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use crate::contract::{AllowedResponse, ROOT_URL};
 use crate::dialect::{Converter, resolve};
+use crate::keywords::check_spelling;
 use crate::{Contract, SchemaError, Validator};
 
 const METHODS: [&str; 9] =
@@ -26,6 +27,11 @@ pub struct Operation<'d> {
 pub enum OperationError {
     #[error("the operation `{0}` lists no responses")]
     NoResponses(String),
+    #[error(
+        "the response {status} of `{route}` has no schema for a JSON body, so its content would not \
+         be checked; add one, or use other checks"
+    )]
+    NoSchema { route: String, status: String },
     #[error("the reference `{0}` cannot be resolved")]
     Unresolved(String),
     #[error(transparent)]
@@ -80,7 +86,17 @@ impl<'d> Operation<'d> {
 
         let listed = members(&self.definition["responses"]);
         for (status, response) in listed.filter(|(status, _)| !status.starts_with("x-")) {
-            for (media_type, schema) in self.bodies(resolve(self.document, response)?) {
+            let response = resolve(self.document, response)?;
+            check_keys(response)?;
+            let bodies = self.bodies(response);
+            if status.starts_with('2') && is_unchecked(&bodies) {
+                return Err(OperationError::NoSchema {
+                    route: self.route(),
+                    status: status.clone(),
+                });
+            }
+
+            for (media_type, schema) in bodies {
                 let pointer = schema.map(|schema| converter.add(schema));
                 responses.push(AllowedResponse {
                     status: status.clone(),
@@ -113,10 +129,27 @@ impl<'d> Operation<'d> {
         }
         // OpenAPI 2 has one schema for all media types.
         if bodies.is_empty() {
-            bodies.push(("", response.get("schema").filter(|schema| schema["type"] != "file")));
+            let is_file = response["schema"]["type"] == "file";
+            bodies.push(if is_file { ("*/*", None) } else { ("", response.get("schema")) });
         }
         bodies
     }
+}
+
+/// Refuses a misspelled key that would leave a response without its schema.
+fn check_keys(response: &Value) -> Result<(), SchemaError> {
+    let contents = members(&response["content"]).map(|(_, content)| content);
+    let mut keys = contents.chain([response]).flat_map(members);
+    keys.try_for_each(|(key, _)| check_spelling(key, ["content", "schema"]))
+}
+
+/// Whether a response has structured data, but no schema that can be applied. For an image or plain
+/// text, the media type says all there is to check.
+fn is_unchecked(bodies: &[(&str, Option<&Value>)]) -> bool {
+    let is_structured =
+        |media_type: &str| ["/json", "+json", "/xml"].iter().any(|end| media_type.ends_with(end));
+    bodies.iter().all(|(_, schema)| schema.is_none())
+        && bodies.iter().any(|(media_type, _)| is_structured(media_type))
 }
 
 /// Compares the path of an operation with the end of a URL. Returns the number of its segments and

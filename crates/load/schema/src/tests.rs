@@ -152,3 +152,73 @@ fn a_request_finds_its_operation() {
         );
     }
 }
+
+#[test]
+fn a_misspelled_keyword_is_refused_wherever_a_schema_has_it() {
+    let cases = [
+        (json!({ "type": "object", "requried": ["id"] }), "required"),
+        (json!({ "type": "object", "propertys": {} }), "properties"),
+        (json!({ "properties": { "tags": { "minitems": 1 } } }), "minItems"),
+        (
+            json!({ "allOf": [{ "items": { "additional_properties": false } }] }),
+            "additionalProperties",
+        ),
+        (json!({ "$ref": "#/$defs/id", "$defs": { "id": { "tpye": "integer" } } }), "type"),
+        (json!({ "items": { "ref": "other.json" } }), "$ref"),
+        (json!({ "$ref": "other.json#/Price" }), "minimum"),
+    ];
+    let mut read = |_: &str| Ok(json!({ "Price": { "minimun": 0 } }));
+
+    for (schema, meant) in cases {
+        let message = Contract::of_schema(schema, &mut read).unwrap_err().to_string();
+        assert!(message.contains(&format!("write `{meant}`")), "{message}");
+    }
+}
+
+#[test]
+fn names_of_properties_and_annotations_are_not_taken_for_keywords() {
+    let schema = json!({
+        "title": "Order", "note": "", "x-types": "", "examples": [{ "requried": 1 }],
+        "properties": { "item": { "const": { "tpye": 1 } }, "types": { "$ref": "all.json#/Item" } },
+    });
+    let mut read = |_: &str| Ok(json!({ "Item": { "type": "string", "readOnly": true } }));
+
+    Contract::of_schema(schema, &mut read).unwrap();
+}
+
+/// The contract of an operation with this response for the status 200, and an undescribed 404.
+fn contract_with(response: &Value) -> Result<Contract, OperationError> {
+    let responses = json!({ "200": response, "404": { "description": "not found" } });
+    let document = json!({ "paths": { "/": { "get": { "responses": responses } } } });
+    Operation::all(&document)[0].contract()
+}
+
+#[test]
+fn an_operation_that_would_not_check_its_data_is_refused() {
+    let object = json!({ "type": "object" });
+    let cases = [
+        (json!({ "content": { "application/json": { "shema": object } } }), "write `schema`"),
+        (json!({ "contnet": { "application/json": { "schema": object } } }), "write `content`"),
+        (json!({ "schema": { "type": "object", "requried": ["id"] } }), "write `required`"),
+        (json!({ "content": { "application/json": {} } }), "has no schema for a JSON body"),
+        (json!({ "content": { "application/xml": { "schema": object } } }), "has no schema"),
+    ];
+
+    for (response, words) in cases {
+        let message = contract_with(&response).unwrap_err().to_string();
+        assert!(message.contains(words), "{message}");
+    }
+}
+
+#[test]
+fn a_body_that_the_operation_does_not_describe_is_a_mismatch() {
+    let without_content = contract_with(&json!({ "description": "a pet" })).unwrap();
+    let image = contract_with(&json!({ "content": { "image/*": {} } })).unwrap();
+
+    assert!(mismatch(&without_content, 200, "{}").unwrap().contains("describes no body"));
+    assert_eq!(mismatch(&without_content, 200, ""), None);
+    assert_eq!(mismatch(&without_content, 404, "{}"), None);
+
+    assert!(mismatch(&image, 200, "{}").unwrap().contains("`application/json`"));
+    Validator::new(&image).unwrap().validate(200, "image/png", "PNG").unwrap();
+}
