@@ -77,6 +77,7 @@ mod stored_source;
 mod template_file;
 mod think_time;
 mod threshold;
+mod threshold_layers;
 mod unused;
 mod unused_overrides;
 mod urls;

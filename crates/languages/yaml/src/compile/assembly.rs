@@ -40,7 +40,7 @@ impl<'n> Compiler<'n> {
             return plan;
         }
 
-        plan.name = self.test_name(root, environment);
+        plan.name = self.test_name(root, environment.as_ref());
         plan.description = self.read(file.get("description"), Consts::text);
         plan.labels = self.labels(file);
 
@@ -83,6 +83,9 @@ impl<'n> Compiler<'n> {
         // A ceiling is the most that a running load may be scaled to.
         self.check_ceilings(file, &plan);
         plan.thresholds = self.thresholds(file, &plan);
+        if let Some(environment) = &environment {
+            environment.thresholds.remove_replaced(file, &mut plan.thresholds);
+        }
         // If steps such as `assert` can fail iterations and no threshold covers that, this adds
         // implied thresholds.
         self.add_iteration_thresholds(file, &mut plan);
@@ -117,7 +120,7 @@ impl<'n> Compiler<'n> {
         validator.check_section(root, &TEST, first_byte(root));
     }
 
-    fn test_name(&mut self, root: &Node, environment: Option<ChosenEnvironment>) -> String {
+    fn test_name(&mut self, root: &Node, environment: Option<&ChosenEnvironment>) -> String {
         let node = Fields::of(root).get("name");
         let mut name = self.read(node, Consts::text).unwrap_or_else(|| self.default_test_name());
 

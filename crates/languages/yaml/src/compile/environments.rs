@@ -2,10 +2,11 @@
 
 use hyperscale_plan::units::shorten;
 
-use super::fields::{Fields, items_or_one};
+use super::fields::Fields;
 use super::include::Includes;
-use super::merge::{are_equal, mapping_of, merge, remove_entry};
+use super::merge::{mapping_of, merge, remove_entry};
 use super::names::unknown_name;
+use super::threshold_layers::ThresholdLayers;
 use crate::consts::expected;
 use crate::diagnostics::{Collector, Draft, Span};
 use crate::keys::TEST;
@@ -21,6 +22,7 @@ pub(super) struct ChosenEnvironment {
     /// Whether it gives the test a name of its own. Unless it or `--set name` does, the name of the
     /// environment is appended, so that the history and baselines do not mix environments.
     pub(super) names_test: bool,
+    pub(super) thresholds: ThresholdLayers,
 }
 
 /// Removes `environments` from the tree, and merges in the values of the chosen one. Returns `None`
@@ -49,17 +51,19 @@ pub(super) fn apply(
         collector.push(draft.link("environments"));
         return None;
     };
-    warn_of_replaced_thresholds(root, &name, values, includes, collector);
+    let mut values = values.clone();
+    let thresholds = ThresholdLayers::join(root, &name, &mut values, includes);
+    let names_test = Fields::of(&values).has("name");
 
     // The test gets the label `environment: NAME`, which the environment's own labels may replace.
     let text = |text| Node::text(text, key.span);
     let label = mapping_of(text("labels"), mapping_of(text("environment"), text(&name)));
-    for overlay in [label, values.clone()] {
+    for overlay in [label, values] {
         // The empty path stands for the top level. An environment is meant to replace values, so
         // the callback for replaced values does nothing.
         merge(root, overlay, &mut Vec::new(), &mut |_, _, _| {});
     }
-    Some(ChosenEnvironment { names_test: Fields::of(values).has("name"), name })
+    Some(ChosenEnvironment { name, names_test, thresholds })
 }
 
 /// The name of the environment that a run asks for.
@@ -76,41 +80,6 @@ fn requested_environment(root: &Node, sets: &[(String, String)]) -> Option<Reque
     }
     let node = Fields::of(root).get("environment")?;
     Some(Requested { name: node.as_text()?.to_owned(), span: Some(node.span) })
-}
-
-/// Names the thresholds that no longer apply, because the environment `name` has its own. The
-/// environment may be in an included file, where the author of the test does not see it.
-fn warn_of_replaced_thresholds(
-    root: &Node,
-    name: &str,
-    environment: &Node,
-    includes: &Includes,
-    collector: &mut Collector,
-) {
-    let Some((key, kept)) = Fields::of(environment).entry("thresholds") else { return };
-
-    // Several files may define this environment. Merging has kept only one of their lists, so the
-    // others are taken from the included files themselves.
-    let of_includes = includes.values().filter_map(|file| file.environment_thresholds.get(name));
-    let lists = Fields::of(root).get("thresholds").into_iter().chain(of_includes);
-    let replaced: Vec<String> = lists
-        .flat_map(items_or_one)
-        .filter(|old| !old.is_null() && !items_or_one(kept).iter().any(|new| are_equal(old, new)))
-        // A threshold is a condition, or a mapping with the condition under `expect`.
-        .filter_map(|old| Fields::of(old).get("expect").unwrap_or(old).as_text())
-        .map(|expression| format!("`{expression}`"))
-        .collect();
-    if replaced.is_empty() {
-        return;
-    }
-
-    let message = format!(
-        "the environment `{}` replaces the thresholds, which leaves out {}",
-        shorten(name),
-        replaced.join(", ")
-    );
-    let advice = "repeat a threshold here to keep it; to change only a limit, put it in `vars`";
-    collector.push(Draft::warning(key.span, message).note(advice).link("environments"));
 }
 
 /// Checks only the keys: the values of an environment may need its own variables and files. `all`

@@ -37,7 +37,7 @@ pub(super) struct IncludedFile {
     pub(super) text: String,
     /// The constants that it declares.
     vars: BTreeSet<String>,
-    /// The `thresholds` of each of its environments, which another file may replace.
+    /// The `thresholds` of each of its environments. The merged tree has those of only one file.
     pub(super) environment_thresholds: BTreeMap<String, Node>,
 }
 

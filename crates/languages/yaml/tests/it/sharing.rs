@@ -174,33 +174,44 @@ fn an_environment_lies_between_the_file_and_the_overrides() {
 }
 
 #[test]
-fn thresholds_that_an_environment_replaces_are_named() {
+fn a_threshold_of_an_environment_replaces_only_those_on_the_same_statistic() {
     let test = format!(
         "
 include: shared.yaml
-thresholds: [ latency.p95 < 100ms, {{ expect: failed.count == 0 }} ]
+thresholds:
+  - latency.p95 < 100ms
+  - latency.p99 < 200ms
+  - {{ expect: latency.p95 < 50ms, datacenter: each }}
 environments:
-  prod: {{ thresholds: [ latency.p95 < 100ms, failed < 1% ] }}{WORKFLOWS}"
+  prod:
+    thresholds:
+      - {{ expect: latency.p95 <= 1s, abort: true }}
+      - latency.max < 5s
+  empty:
+    thresholds: []{WORKFLOWS}"
     );
     let shared = "
 thresholds: [ failed < 1% ]
 environments:
-  local: { target: 'http://h' }
-  staging: { thresholds: [ latency.p95 < 2s ] }
-  prod: { thresholds: [ latency.max < 9s ] }";
+  staging: { thresholds: [ failed < 5% ] }
+  prod: { thresholds: [ latency.max < 9s, requests > 0 ] }";
     let files = [("t.yaml", &*test), ("shared.yaml", shared)];
 
-    let [local, staging, prod] = ["local", "staging", "prod"]
-        .map(|name| compiled(&files, &[("environment", name)]).unwrap());
+    let [empty, staging, prod] = ["empty", "staging", "prod"].map(|name| {
+        let plan = compiled(&files, &[("environment", name)]).unwrap().plan;
+        Vec::from_iter(plan.thresholds.into_iter().map(|threshold| threshold.expression)).join(", ")
+    });
 
-    assert_eq!(local.warnings, []);
-    assert_eq!(staging.plan.thresholds.len(), 1);
+    assert_eq!(empty, "latency.p95 < 100ms, latency.p99 < 200ms, latency.p95 < 50ms, failed < 1%");
     assert_eq!(
-        staging.warnings[0].message,
-        "the environment `staging` replaces the thresholds, which leaves out \
-         `latency.p95 < 100ms`, `failed.count == 0`, `failed < 1%`"
+        staging,
+        "latency.p95 < 100ms, latency.p99 < 200ms, latency.p95 < 50ms, failed < 5%"
     );
-    assert!(prod.warnings[0].message.ends_with("out `failed.count == 0`, `latency.max < 9s`"));
+    assert_eq!(
+        prod,
+        "latency.p99 < 200ms, latency.p95 < 50ms, failed < 1%, requests > 0, latency.p95 <= 1s, \
+         latency.max < 5s"
+    );
 }
 
 #[test]
