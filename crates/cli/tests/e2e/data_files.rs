@@ -110,3 +110,16 @@ fn a_file_is_refused_with_its_cause_and_a_guessed_encoding_is_reported() {
     let large = validate(&vec![b'a'; (64 << 20) + 1], &[]);
     assert!(large.contains("more than 67108864 bytes") && !large.contains("relative"), "{large}");
 }
+
+#[test]
+fn a_row_that_is_probably_not_data_is_refused_unless_the_test_accepts_it() {
+    let (world, target) = (World::new(), Recorder::start());
+    world.write("test.yaml", test(&target, "csv: rows.csv", 2, "/${rows.id}"));
+
+    for rows in ["id,n\na,1\nTotal,1\n", "id,n\n,kg\na,1\nb,2\n", "id,n\na,\"1\nb,2\"\n"] {
+        world.write("rows.csv", rows);
+
+        world.run(["validate", "test.yaml"]).refuses(104, &["set `all_rows: true`"]);
+        world.run(["validate", "test.yaml", "--set", "data.rows.all_rows=true"]).expect(0);
+    }
+}

@@ -95,15 +95,9 @@ pub enum ReadWarning {
          `skip: 0` if the line is data"
     )]
     GivenHeader { line: usize },
-    #[error(
-        "line {line} looks like units, a title or a ruler, but is used as data; remove it if it \
-         is not data"
-    )]
+    #[error("line {line} looks like units, a title or a ruler; remove it if it is not data")]
     Units { line: usize },
-    #[error(
-        "line {line} looks like totals or a footer, but is used as data; remove it if it is not \
-         data"
-    )]
+    #[error("line {line} looks like totals or a footer; remove it if it is not data")]
     Footer { line: usize },
     #[error(
         "a value in quotes that starts in line {line} contains what looks like further rows; check \
@@ -117,4 +111,12 @@ pub enum ReadWarning {
     Title { line: usize },
     #[error("the workbook has several sheets and `{sheet}` was read; set `sheet`")]
     Sheets { sheet: String },
+}
+
+impl ReadWarning {
+    /// Whether it is about a row that was passed on, but that is probably not one row of data.
+    #[must_use]
+    pub const fn is_suspicious_row(&self) -> bool {
+        matches!(self, Self::Units { .. } | Self::Footer { .. } | Self::RowsInQuotes { .. })
+    }
 }

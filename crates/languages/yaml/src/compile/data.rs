@@ -28,7 +28,8 @@ use crate::yaml::Node;
 /// The keys that supply the rows. A source has exactly one of them.
 const FORMATS: &[&str] = &["csv", "xlsx", "json", "jsonl", "lines", "values"];
 /// Each option that only some formats have, with those formats.
-const OPTIONS: [(&str, &[&str]); 7] = [
+const OPTIONS: [(&str, &[&str]); 8] = [
+    ("all_rows", &["csv", "xlsx"]),
     ("columns", &["csv", "xlsx"]),
     ("skip", &["csv", "xlsx", "lines"]),
     ("trim", &["csv", "xlsx", "lines"]),

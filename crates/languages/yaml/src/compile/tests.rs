@@ -612,7 +612,7 @@ fn rows_become_lines_of_json() {
     let text = "
 data:
   a: { csv: users.csv }
-  b: { csv: users.csv, columns: [ x, y ] }
+  b: { csv: users.csv, columns: [ x, y ], all_rows: true }
   c: { jsonl: rows.jsonl }
   d: { values: [ { n: 1 }, { n: 2 } ] }
 workflows: { w: { load: once, steps: [ { log: \"${a.age} ${b.x} ${c} ${d.n}\" } ] } }

@@ -52,6 +52,12 @@ pub(super) static DATA: Section = Section {
             "Removes the spaces around unquoted values in a table. For `lines`, the default is `true`",
         ),
         key(
+            "all_rows",
+            Bool,
+            "false",
+            "Accepts a table with a row that looks like units or totals, or like several rows between stray quotes. Such a row is then used as data",
+        ),
+        key(
             "encoding",
             Text,
             "detected",

@@ -10,6 +10,7 @@ use hyperscale_plan::packed_rows;
 use super::{DataFile, Rows, TOO_LARGE};
 use crate::compile::Compiler;
 use crate::compile::fields::Fields;
+use crate::consts::Consts;
 use crate::diagnostics::Draft;
 
 impl<'n> Compiler<'n> {
@@ -24,7 +25,15 @@ impl<'n> Compiler<'n> {
         if table.columns.len() > COLUMNS_MAX {
             return Err(file.error(format!("it has more than {COLUMNS_MAX} columns")));
         }
-        table.warnings.iter().for_each(|doubt| self.collector.push(file.warning(doubt)));
+        let uses_all_rows = self.read(file.fields.get("all_rows"), Consts::bool).unwrap_or(false);
+        for doubt in &table.warnings {
+            if !doubt.is_suspicious_row() {
+                self.collector.push(file.warning(doubt));
+            } else if !uses_all_rows {
+                let note = "to use the file as it is, set `all_rows: true`";
+                self.collector.push(file.error(doubt).note(note).link("data"));
+            }
+        }
 
         let detected = Some(table.detected.to_string());
         Ok(Rows { blob, count, columns: Some(table.columns), fields: None, detected })
