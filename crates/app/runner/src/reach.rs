@@ -2,14 +2,15 @@
 //!
 //! A refused connection or an invalid certificate would otherwise fail every request of the test.
 //! The check opens a connection, including its TLS handshake. Before a long test, it also sends the
-//! first request as the engine would, if that is a GET or HEAD.
+//! first request as the engine would, if that is a GET or HEAD. A test whose setup waits for the
+//! target is not checked, because that setup is its own check.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure as NetFailure, FailureKind, Origin, Traffic};
-use hyperscale_plan::{Action, Plan, RequestStep, Secrets, Step};
+use hyperscale_plan::{Action, Phase, Plan, RequestStep, Secrets, Step, walk};
 use hyperscale_protocol::{Answer, Keep, KeptResponse, Registry, Trace};
 use hyperscale_protocol_http::{
     HttpCall, HttpSettings, HttpVersion, PlannedCall, PreparedCall, Protocols, Sessions, known_url,
@@ -44,11 +45,36 @@ pub enum Checker {
     Worker,
 }
 
-/// The first request of a test, if its host is known before the test runs.
+/// The first request of a test, if its host is known before the test runs, and must be ready then.
 fn target(plan: &Plan) -> Option<(&RequestStep, Url)> {
+    if waits_before_load(plan) {
+        return None;
+    }
+
     let request =
         plan.workflows.iter().flat_map(|workflow| &workflow.steps).find_map(first_request)?;
     Some((request, known_url(request)?))
+}
+
+/// Whether a setup retries, polls, or pauses. It may be waiting for a target that is still starting.
+fn waits_before_load(plan: &Plan) -> bool {
+    let mut waits = false;
+    for (workflow, phase) in plan.workflows.iter().zip(plan.phases()) {
+        if phase == Phase::Setup {
+            walk::steps(workflow, &mut |step| waits |= may_wait(&step.action));
+        }
+    }
+    waits
+}
+
+fn may_wait(action: &Action) -> bool {
+    match action {
+        Action::Request(request) => request.retry.is_some(),
+        Action::Retried { .. } | Action::While { .. } | Action::Pause(_) | Action::PauseFor(_) => {
+            true
+        }
+        _ => false,
+    }
 }
 
 /// Whether [`check`] has anything to check.
@@ -264,8 +290,13 @@ mod tests {
     }
 
     fn test(step: &str) -> Compiled {
+        test_with_setup("", step)
+    }
+
+    fn test_with_setup(setup: &str, step: &str) -> Compiled {
         let text = format!(
-            "workflows: {{ main: {{ load: {{ vus: 1, duration: 11s }}, steps: [ {step} ] }} }}"
+            "setup: [ {setup} ]\n\
+             workflows: {{ main: {{ load: {{ vus: 1, duration: 11s }}, steps: [ {step} ] }} }}"
         );
         let options = CompileOptions {
             protocols: hyperscale_protocols::ALL,
@@ -300,6 +331,19 @@ mod tests {
             error.message().contains("refused") && error.message().contains("--force"),
             "{error}"
         );
+    }
+
+    #[test]
+    fn a_target_is_not_checked_if_the_setup_waits_for_it() {
+        let get = "get: 'http://127.0.0.1:81/'";
+        let is_checked = |setup: &str, step: &str| has_target(&test_with_setup(setup, step).plan);
+        let plain = &format!("{{ {get} }}");
+        let retried = &format!("{{ {get}, retry: {{ times: 30 }} }}");
+
+        assert!(!is_checked(retried, plain));
+        assert!(!is_checked("{ pause: 5s }", plain));
+        assert!(is_checked(plain, plain));
+        assert!(is_checked("", retried));
     }
 
     #[tokio::test]

@@ -1,5 +1,6 @@
 //! The top-level `setup` and `teardown`.
 
+use hyperscale_mock_server::{MockServer, Response};
 use hyperscale_testkit::{Recorder, World};
 
 const TEST: &str = "
@@ -41,7 +42,7 @@ fn a_failed_setup_skips_the_load_and_is_undone_even_with_debug() {
 
     let run = world.run(["run", "test.yaml", "--debug", "--set", "setup.2.assert=tenant < 0"]);
 
-    run.expect(108);
+    assert!(!run.status.success() && run.stderr.contains("`setup` failed"), "{run}");
     assert_eq!(target.paths(), ["/create", "/remove/7"]);
 }
 
@@ -57,6 +58,89 @@ fn a_successful_setup_does_not_hide_that_the_whole_load_failed() {
     run.expect(99);
     assert!(run.stdout.contains("all requests outside the setup and teardown failed"), "{run}");
     assert!(run.stderr.contains("main: 2 VUs × 2 iterations"), "{run}");
+}
+
+const LOGIN: &str = "
+setup:
+  - post: /login
+workflows:
+  arrivals:
+    load: { rate: 4/s, duration: 1s }
+    steps:
+      - get: /orders
+  loops:
+    load: { vus: 2, iterations: 2 }
+    cores: 2
+    steps:
+      - get: /orders
+      - stop: session
+teardown:
+  - delete: /login
+";
+
+fn server_with_login() -> MockServer {
+    MockServer::http(|request| match request.method.as_str() {
+        "POST" => Response::ok().header("set-cookie", "sid=of-the-setup"),
+        _ => Response::ok(),
+    })
+}
+
+#[track_caller]
+fn assert_signed_in(target: &MockServer, requests: usize) {
+    let after_login = &target.requests()[1..];
+    let cookies = Vec::from_iter(after_login.iter().map(|request| request.header("cookie")));
+    assert_eq!(cookies, vec![Some("sid=of-the-setup"); requests]);
+}
+
+#[cfg(unix)]
+#[test]
+fn the_cookies_of_the_setup_reach_all_workers() {
+    let world = World::new();
+    let target = server_with_login();
+    let (control, _workers) = world.system(3);
+    let test = world.write("test.yaml", format!("target: {}{LOGIN}", target.url()));
+
+    control.until_ended(&world.submit(&control, &test));
+
+    assert_signed_in(&target, 9);
+}
+
+#[test]
+fn a_teardown_has_the_cookies_of_a_failed_setup_and_the_results_lack_them() {
+    let world = World::new();
+    let target = server_with_login();
+    let test =
+        LOGIN.replace("post: /login", "post: /login\n  - get: /quota\n    check: status == 418");
+    world.write("test.yaml", format!("target: {}{test}", target.url()));
+
+    let run = world.run(["run", "test.yaml", "--out", "json=-", "--out", "html=report.html"]);
+
+    run.expect(108);
+    assert_signed_in(&target, 2);
+    assert!(!format!("{run}{}", world.read("report.html")).contains("of-the-setup"));
+}
+
+#[test]
+fn a_setup_that_retries_begins_while_the_port_is_closed() {
+    let world = World::new();
+    let mut target = MockServer::http(|_| Response::ok());
+    target.stop_accepting();
+    let test = "
+setup:
+  - get: /health
+    retry: { times: 2, backoff: 1ms }
+workflows:
+  main:
+    load: once
+    steps:
+      - get: /products
+";
+    world.write("test.yaml", format!("target: {}{test}", target.url()));
+
+    let run = world.run(["run", "test.yaml"]);
+
+    run.expect(108);
+    assert!(run.stdout.contains("3 attempts for 1 request"), "{run}");
 }
 
 /// Runs a test against the practice server, and returns its JSON summary.

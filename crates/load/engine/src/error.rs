@@ -13,6 +13,8 @@ pub(crate) enum PrepareError {
     UnknownWorkflow,
     #[error("this worker does not know the language of the test")]
     UnknownLanguage,
+    #[error("the cookies of the setup cannot be read; run the same release on all workers")]
+    SetupCookies,
     #[error(transparent)]
     ProtocolSettings(Box<dyn Error>),
     #[error(transparent)]

@@ -30,7 +30,7 @@ use hyperscale_plan::{
     Workflow,
 };
 use hyperscale_protocol::{BodyBudget, Context, PluginRule, Registry, Scraper};
-use hyperscale_protocol_http::Protocols;
+use hyperscale_protocol_http::{Protocols, Sessions};
 use tokio::sync::{Notify, mpsc};
 
 use crate::core_time::CoreTime;
@@ -55,6 +55,7 @@ use crate::schedule::lease::Lease;
 use crate::schedule::numbering::Numbering;
 use crate::schedule::running_cores::RunningCores;
 use crate::vu::control::Control;
+use crate::vu::setup_cookies;
 use crate::work::{EarlierLoad, Lane, Stop, Work};
 
 /// Creates the scraper for an endpoint and the name of its server, with the clients of a core.
@@ -105,6 +106,8 @@ pub struct Run {
     pub protocols: Protocols,
     /// Each iteration has a cookie jar of its own.
     pub renews_cookies: bool,
+    /// The cookies with which each VU begins, if the setup of the test has received any.
+    pub(crate) setup_cookies: Option<Sessions>,
     /// Variables that are cleared before each iteration: all but those of the VU's setup.
     pub(crate) iteration_locals: Vec<LocalIndex>,
 
@@ -177,6 +180,7 @@ impl Run {
             policy,
             lifecycle: Lifecycle::default(),
             renews_cookies: protocols.renews_cookies(workflow.load.kind()),
+            setup_cookies: setup_cookies::of_setup(&work)?,
             protocols,
             iteration_locals: iteration_locals(workflow),
 

@@ -19,6 +19,7 @@ mod on_error;
 mod pacing;
 mod prerequisite;
 pub(crate) mod retry;
+pub(crate) mod setup_cookies;
 mod think_time;
 mod timers;
 mod transcribe;
@@ -177,6 +178,7 @@ impl Vu {
             helpers: Vec::new(),
         };
         created.limit_bandwidth();
+        created.inherit_setup_cookies();
         created
     }
 

@@ -191,6 +191,24 @@ pub struct Sessions {
 }
 
 impl Sessions {
+    /// The name under which the setup of a test publishes its cookies. No variable can have it.
+    pub const PUBLISHED_COOKIES: &'static str = "(cookies)";
+
+    /// The sessions of a VU that has only the cookies of [`Self::export_cookies`]. Returns `None` if
+    /// that text is malformed.
+    #[must_use]
+    pub fn with_cookies(exported: &str) -> Option<Self> {
+        let mut sessions = Self::default();
+        sessions.http.cookies = Jar::import(exported)?;
+        Some(sessions)
+    }
+
+    /// The VU's cookies as text for another worker, or `None` if it has none.
+    #[must_use]
+    pub fn export_cookies(&self) -> Option<String> {
+        self.http.cookies.export()
+    }
+
     /// Closes the VU's HTTP connections, unless a pool has them.
     pub fn close_connections(&self) {
         self.http.own_connections.close_http();
@@ -230,6 +248,12 @@ impl Sessions {
     /// Saves the current cookies as the initial cookies of per-iteration jars.
     pub fn save_initial_cookies(&mut self) {
         self.http.initial_cookies.get_or_insert_default().reset_to(Some(&self.http.cookies));
+    }
+
+    /// Starts with copies of another VU's cookies, also in each per-iteration jar.
+    pub fn inherit_cookies(&mut self, other: &Self) {
+        self.http.cookies.reset_to(Some(&other.http.cookies));
+        self.save_initial_cookies();
     }
 
     /// Resets the jar to the cookies that [`Self::save_initial_cookies`] saved.

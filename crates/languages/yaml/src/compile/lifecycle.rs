@@ -6,6 +6,7 @@ use hyperscale_expr::compile_template;
 use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::expr::{Expr, Var};
 use hyperscale_plan::{Action, After, LocalIndex, Policies, Publish, Step, Workflow, walk};
+use hyperscale_protocol_http::Sessions;
 
 use super::Compiler;
 use super::fields::{Fields, items};
@@ -64,8 +65,8 @@ impl LifecycleEntries {
         }
     }
 
-    /// Publishes the variables of the setup that other workflows read. The remaining ones may be
-    /// large or confidential, and stay on their worker.
+    /// Publishes the cookies of the setup, and the variables that other workflows read. The remaining
+    /// variables may be large or confidential, and stay on their worker.
     pub(super) fn publish_used_variables(&self, workflows: &mut [Workflow]) {
         let (Some(_), [setup, others @ ..]) = (&self.setup, workflows) else { return };
 
@@ -85,6 +86,21 @@ impl LifecycleEntries {
                 setup.publish.push(Publish { name: name.clone(), local, collect: None });
             }
         }
+        publish_cookies(setup);
+    }
+}
+
+/// Adds the variable into which the engine writes the cookies of a setup that sends requests.
+fn publish_cookies(setup: &mut Workflow) {
+    let mut sends_requests = false;
+    walk::steps(setup, &mut |step| {
+        sends_requests |= matches!(step.action, Action::Request(_) | Action::Script(_));
+    });
+
+    if sends_requests && let Some(local) = (0..).map(LocalIndex).nth(setup.locals.len()) {
+        let name = Sessions::PUBLISHED_COOKIES.to_owned();
+        setup.locals.push(name.clone());
+        setup.publish.push(Publish { name, local, collect: None });
     }
 }
 

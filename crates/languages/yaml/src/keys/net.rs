@@ -73,7 +73,7 @@ pub(super) static HTTP: Section = Section {
             "cookies",
             OneOf(&[Bool, Choice(&["per-vu", "per-iteration"])]),
             "true",
-            "Decides how long cookies are kept. With `per-vu`, a VU keeps its cookies. With `per-iteration`, each iteration starts with only the cookies from `each_vu.setup`. The value `true` means `per-iteration` for an arrival rate, and `per-vu` for other loads. Write `false` to disable cookies",
+            "Decides how long cookies are kept. With `per-vu`, a VU keeps its cookies. With `per-iteration`, each iteration starts with only the cookies from `setup` and `each_vu.setup`. The value `true` means `per-iteration` for an arrival rate, and `per-vu` for other loads. Write `false` to disable cookies",
         ),
         key(
             "compression",

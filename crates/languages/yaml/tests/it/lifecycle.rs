@@ -41,7 +41,8 @@ fn setup_and_teardown_surround_the_workflows() {
     assert!(setup.is_setup() && !main.is_lifecycle() && teardown.is_teardown());
     assert_eq!(main.after, After { workflows: vec![WorkflowIndex(0)], any_end: false });
     assert_eq!(teardown.after.workflows, [WorkflowIndex(0), WorkflowIndex(1)]);
-    assert_eq!(Vec::from_iter(setup.publish.iter().map(|value| value.name.as_str())), ["tenant"]);
+    let published = Vec::from_iter(setup.publish.iter().map(|value| value.name.as_str()));
+    assert_eq!(published, ["tenant", "(cookies)"]);
 }
 
 #[test]

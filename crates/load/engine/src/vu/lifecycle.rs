@@ -133,7 +133,7 @@ fn run_vu(mut vu: impl Behavior, quota: Quota) -> impl Future<Output = VuExit> {
             }
             if ended == Some(Flow::Next) {
                 // Only a completed iteration passes its variables on to other workflows.
-                run.publish(&vu.locals);
+                vu.publish();
             } else if run.lifecycle.has_clean_up {
                 // The iteration failed or was interrupted. The executor limits the cleanup's time.
                 // The latency of the cleanup's first request must not count from `intended`, the

@@ -9,14 +9,13 @@ use crate::work::Stop;
 impl Vu {
     /// Applies [`OnError::FailTest`] to an iteration that has not reached its last step.
     #[cold]
-    pub(super) fn end_unfinished_prerequisite(&self, was_interrupted: bool) {
-        let workflow = self.run.workflow();
-        if workflow.on_error != OnError::FailTest {
+    pub(super) fn end_unfinished_prerequisite(&mut self, was_interrupted: bool) {
+        if self.run.workflow().on_error != OnError::FailTest {
             return;
         }
 
         // The teardown needs these values to remove what has been created so far.
-        self.run.publish(&self.locals);
+        self.publish();
 
         let problem = if self.iteration.unsent.is_some() {
             "could not send a request"
@@ -27,6 +26,7 @@ impl Vu {
         } else {
             return; // A `stop` step or the user has ended it on purpose.
         };
-        self.run.abort(Abort::Step, format!("`{}` {problem}", workflow.name), Stop::Graceful);
+        let name = &self.run.workflow().name;
+        self.run.abort(Abort::Step, format!("`{name}` {problem}"), Stop::Graceful);
     }
 }

@@ -4,10 +4,11 @@
 use std::net::IpAddr;
 
 use hyperscale_model::parse_http_date;
+use serde::{Deserialize, Serialize};
 use url::Url;
 
 /// The way in which a cookie is sent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 enum Rules {
     /// As it was received.
     Browser,
@@ -17,7 +18,7 @@ enum Rules {
     K6,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Cookie {
     pub(super) name: Box<[u8]>,
     pub(super) value: Box<[u8]>,

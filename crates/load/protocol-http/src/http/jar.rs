@@ -21,6 +21,16 @@ const COOKIE_BYTES_MAX: usize = 64 << 10;
 pub struct Jar(Rc<RefCell<Vec<Cookie>>>);
 
 impl Jar {
+    /// Its cookies as text for another worker, or `None` if it has none.
+    pub(crate) fn export(&self) -> Option<String> {
+        (!self.is_empty()).then(|| serde_json::json!(*self.0.borrow()).to_string())
+    }
+
+    /// Reads the text of [`Self::export`]. Returns `None` if it is malformed.
+    pub(crate) fn import(text: &str) -> Option<Self> {
+        Some(Self(Rc::new(RefCell::new(serde_json::from_str(text).ok()?))))
+    }
+
     /// Replaces its cookies with copies of those in another jar.
     pub(crate) fn reset_to(&self, other: Option<&Self>) {
         self.0.replace(other.map(|other| other.0.borrow().clone()).unwrap_or_default());

@@ -55,5 +55,6 @@ impl Vu {
         self.streams = None;
         self.helpers.clear();
         self.limit_bandwidth();
+        self.inherit_setup_cookies();
     }
 }
