@@ -46,6 +46,14 @@ pub struct RunOutcome {
     pub locust: Option<LocustEnd>,
 }
 
+/// A job that has ended, and whose live outputs have been flushed.
+pub struct EndedJob {
+    /// Its result.
+    pub result: JobResult,
+    /// Whether a backend or a file lacks some of its metrics.
+    pub has_lost_metrics: bool,
+}
+
 /// Everything that concludes a run, apart from its result.
 pub struct Ending<'a> {
     /// The run's k6 script, if this command has it.
@@ -64,6 +72,8 @@ pub struct Ending<'a> {
     pub results_command: Option<&'a str>,
     /// Set if the run ended earlier, and is only shown again. Its history then stays as it is.
     pub is_replay: bool,
+    /// See [`EndedJob::has_lost_metrics`].
+    pub has_lost_metrics: bool,
 }
 
 impl<'a> Ending<'a> {
@@ -84,6 +94,7 @@ impl<'a> Ending<'a> {
             history,
             results_command,
             is_replay: false,
+            has_lost_metrics: false,
         }
     }
 
@@ -130,7 +141,15 @@ impl<'a> Ending<'a> {
             say(warning);
         }
         first_failure([shown, rows_written, comparison_shown])?;
-        Ok(exit_of(result, rules))
+
+        // k6 and Locust do not change their exit codes for an output.
+        let exit = exit_of(result, rules);
+        if self.has_lost_metrics && exit == Exit::Passed && rules == ExitRules::Own {
+            let message = "the test passed, but an output has lost metrics; fix the cause that its \
+                           warning names, and run the test again";
+            return Err(Failure::new(Exit::Io, message));
+        }
+        Ok(exit)
     }
 
     /// A run whose comparison has failed does not pass.

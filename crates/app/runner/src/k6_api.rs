@@ -16,11 +16,11 @@ mod status;
 mod status_change;
 
 use hyperscale_k6::RemoteControl;
-use hyperscale_results::JobResult;
 use hyperscale_yaml::Compiled;
 use tokio::net::TcpListener;
 
 pub(crate) use self::session::Session;
+use crate::ending::EndedJob;
 use crate::exit::{Exit, Failure};
 use crate::frontend::{ProgressStyle, say};
 use crate::outputs::files::Out;
@@ -30,7 +30,7 @@ const DEFAULT_ADDRESS: &str = "localhost:6565";
 /// How a test has ended that the API could control.
 pub(crate) struct ControlledEnd {
     /// `None` if the test was stopped before it started.
-    pub(crate) result: Option<JobResult>,
+    pub(crate) ended: Option<EndedJob>,
     pub(crate) is_stopped_by_api: bool,
 }
 
@@ -56,7 +56,7 @@ impl Session<'_> {
             ended = self.run_test(test, display, outs) => ended?,
         }
         let is_stopped_by_api = self.is_stopped_by_api();
-        Ok(ControlledEnd { result: self.into_result(), is_stopped_by_api })
+        Ok(ControlledEnd { ended: self.into_ended_job(), is_stopped_by_api })
     }
 }
 

@@ -20,6 +20,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use crate::browser;
+use crate::ending::EndedJob;
 use crate::exit::{Exit, Failure};
 use crate::follow::{self, FollowOutcome};
 use crate::frontend::{ProgressStyle, program};
@@ -90,7 +91,7 @@ impl LocalCluster {
 
     /// Runs a test to its end, without showing or exporting anything.
     pub async fn run_quietly(&self, compiled: Compiled) -> Result<JobResult, Failure> {
-        self.run(compiled, None, ProgressStyle::Quiet, &[], false).await
+        Ok(self.run(compiled, None, ProgressStyle::Quiet, &[], false).await?.result)
     }
 
     /// Runs a test to its end, and flushes its live outputs. An interrupt stops the test. A
@@ -102,7 +103,7 @@ impl LocalCluster {
         display: ProgressStyle,
         outs: &[Out],
         opens_browser: bool,
-    ) -> Result<JobResult, Failure> {
+    ) -> Result<EndedJob, Failure> {
         // The worker's sink for samples can be set only once, and must be set before any load.
         let writer = samples::start_here(outs)?;
         if let Some(writer) = &writer
@@ -138,13 +139,14 @@ impl LocalCluster {
 
         // The outputs are flushed even if the result cannot be fetched.
         let mut result = self.result(job).await;
+        let mut has_lost_metrics = false;
         if let Some(writer) = writer {
-            samples::finish_here(writer).await;
+            has_lost_metrics |= samples::finish_here(writer).await;
         }
         if let Some(streaming) = streaming {
-            streaming.finish(result.as_mut().ok()).await?;
+            has_lost_metrics |= streaming.finish(result.as_mut().ok()).await?;
         }
-        result.map_err(|error| api_failure(&error))
+        Ok(EndedJob { result: result.map_err(|error| api_failure(&error))?, has_lost_metrics })
     }
 
     /// Waits until [`Self::run`] has submitted its job.

@@ -5,11 +5,10 @@ use hyperscale_k6::{RemoteControl, Script};
 use hyperscale_locust::Locustfile;
 use hyperscale_plan::Transcript;
 use hyperscale_provision::ClusterSpec;
-use hyperscale_results::JobResult;
 use hyperscale_yaml::Compiled;
 
 use crate::compiled_test::Test;
-use crate::ending::{Ending, RunOptions, RunOutcome};
+use crate::ending::{EndedJob, Ending, RunOptions, RunOutcome};
 use crate::exit::{Exit, Failure};
 use crate::frontend::{LINE_EVERY, ProgressStyle, TestConsole, ViewOptions, frontend, report, say};
 use crate::k6_api::{self, ControlledEnd};
@@ -170,8 +169,8 @@ impl Run<'_> {
             Box::pin(self.under_remote_control(&control, &local, test)).await?
         } else {
             let relay = self.attendant.as_ref().map(Attendant::relay);
-            let result = local.run(test, relay, display, self.outs, self.opens_browser).await?;
-            self.finish(result).await?
+            let ended = local.run(test, relay, display, self.outs, self.opens_browser).await?;
+            self.finish(ended).await?
         };
         local.stop()?;
         Ok(exit)
@@ -188,11 +187,11 @@ impl Run<'_> {
             return Err(Failure::new(Exit::Internal, "the REST API has no script"));
         };
         let session = k6_api::Session::new(control, script, local, &test, log.setup_data());
-        let ControlledEnd { result, is_stopped_by_api } =
+        let ControlledEnd { ended, is_stopped_by_api } =
             Box::pin(session.run(test, self.viewing.display, self.outs)).await?;
 
-        let exit = match result {
-            Some(result) => self.finish(result).await?,
+        let exit = match ended {
+            Some(ended) => self.finish(ended).await?,
             None if is_stopped_by_api => Exit::StoppedByApi,
             None => {
                 return Err(Failure::new(Exit::Interrupted, "interrupted before the test started"));
@@ -213,17 +212,18 @@ impl Run<'_> {
     ) -> Result<Exit, Failure> {
         let relay = self.attendant.as_ref().map(Attendant::relay);
         let running = remote.run(test, relay, self.viewing.display, self.outs, self.opens_browser);
-        let result = Box::pin(running).await?;
+        let ended = Box::pin(running).await?;
 
         // A local gate writes to this machine's history itself, but the cluster's gate cannot.
         if let Some(history) = history {
-            history::store(history, &result);
+            history::store(history, &ended.result);
         }
-        self.finish(result).await
+        self.finish(ended).await
     }
 
     /// Ends the code on this machine, and concludes the run.
-    async fn finish(mut self, result: JobResult) -> Result<Exit, Failure> {
+    async fn finish(mut self, ended: EndedJob) -> Result<Exit, Failure> {
+        let EndedJob { result, has_lost_metrics } = ended;
         let master = match self.attendant {
             Some(attendant) => Some((attendant.finish().await?, self.command)),
             None => None,
@@ -240,6 +240,7 @@ impl Run<'_> {
             script: self.script.as_deref(),
             master,
             baseline: self.baseline,
+            has_lost_metrics,
             ..Ending::new(self.outs, self.viewing, HistoryLocation::Local, self.results_command)
         };
         let exit = Box::pin(ending.conclude(result, self.outcome)).await?;

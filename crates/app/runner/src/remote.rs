@@ -17,6 +17,7 @@ use hyperscale_yaml::Compiled;
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::ending::EndedJob;
 use crate::exit::{Exit, Failure};
 use crate::follow::{self, FollowOutcome};
 use crate::frontend::{ProgressStyle, frontend, log_line, say};
@@ -57,7 +58,7 @@ impl<P: Platform> TemporaryCluster<P> {
         display: ProgressStyle,
         outs: &[Out],
         opens_browser: bool,
-    ) -> Result<JobResult, Failure> {
+    ) -> Result<EndedJob, Failure> {
         // The workers write raw samples, so the settings of those outputs are sent with the job.
         // `Ephemeral` refuses sample files, which would be removed with the workers.
         samples::attach_to_test(outs, &mut compiled, samples::WorkerLifetime::Ephemeral)?;
@@ -100,10 +101,11 @@ impl<P: Platform> TemporaryCluster<P> {
             (Err(failure), _) => return Err(failure),
         };
 
-        if let Some(streaming) = streaming {
-            streaming.finish(Some(&mut result)).await?;
-        }
-        Ok(result)
+        let has_lost_metrics = match streaming {
+            Some(streaming) => streaming.finish(Some(&mut result)).await?,
+            None => false,
+        };
+        Ok(EndedJob { result, has_lost_metrics })
     }
 
     /// Starts the nodes for a test, unless the user interrupts that.

@@ -9,7 +9,7 @@ use hyperscale_model::JobId;
 use hyperscale_results::JobResult;
 use hyperscale_terminal::{Interrupt, RunContext};
 
-use crate::ending::{Ending, RunOptions, RunOutcome};
+use crate::ending::{EndedJob, Ending, RunOptions, RunOutcome};
 use crate::exit::{Exit, Failure};
 use crate::follow::{self, FollowOutcome};
 use crate::frontend::{ViewOptions, say};
@@ -69,7 +69,9 @@ pub async fn watch_job(
     }
 
     let ended = Box::pin(until_ended(api, job, unknown_grace, viewing, outs, interrupt)).await?;
-    let Some(mut result) = ended else { return Ok(Exit::Interrupted) };
+    let Some(EndedJob { mut result, has_lost_metrics }) = ended else {
+        return Ok(Exit::Interrupted);
+    };
     let master = match attendant {
         Some(attendant) => Some((attendant.finish().await?, command)),
         None => {
@@ -85,6 +87,7 @@ pub async fn watch_job(
         script: script.as_ref(),
         master,
         baseline,
+        has_lost_metrics,
         ..Ending::new(&local, viewing, HistoryLocation::Gate(api), Some(&results_command))
     };
     Box::pin(ending.conclude(result, outcome)).await
@@ -113,7 +116,7 @@ async fn until_ended(
     viewing: ViewOptions,
     outs: &[files::Out],
     interrupt: Interrupt,
-) -> Result<Option<JobResult>, Failure> {
+) -> Result<Option<EndedJob>, Failure> {
     let streaming = Streaming::start(outs, api, job)?;
     // The default describes a job on a cluster, without a link to the web UI.
     let context = RunContext::default();
@@ -138,10 +141,11 @@ async fn until_ended(
 
     // The live outputs are flushed even if the result cannot be fetched.
     let mut result = api.results_of_ended(job).await;
-    if let Some(streaming) = streaming {
-        streaming.finish(result.as_mut().ok()).await?;
-    }
-    result.map(Some).map_err(|error| api_failure(&error))
+    let has_lost_metrics = match streaming {
+        Some(streaming) => streaming.finish(result.as_mut().ok()).await?,
+        None => false,
+    };
+    Ok(Some(EndedJob { result: result.map_err(|error| api_failure(&error))?, has_lost_metrics }))
 }
 
 fn follow_up_commands(api: &Api, job: JobId) -> String {

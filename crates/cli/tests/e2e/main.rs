@@ -19,6 +19,7 @@ mod kept_files;
 mod lifecycle;
 #[cfg(unix)]
 mod local_tokens;
+mod lost_metrics;
 #[cfg(unix)]
 mod missing_browser;
 #[cfg(unix)]

@@ -102,7 +102,7 @@ export function teardown() { http.get('TARGET/'); }";
         pipe.lines().map(|line| line.unwrap().split(',').next().unwrap().to_owned()).collect();
 
     let ended = running.end(WITHIN);
-    ended.expect(0);
+    ended.expect(113);
     let written = names.iter().filter(|name| *name == "big").count();
     assert!((600..800).contains(&written), "{written}");
     // An iteration has 4 more samples, and the teardown 11. The number of VU samples is unknown.
@@ -135,7 +135,7 @@ fn each_worker_writes_and_sends_its_own_samples_and_reports_what_it_loses() {
 
     let ended = Process::start(&mut command).end(WITHIN);
 
-    ended.expect(0);
+    ended.expect(113);
     let duration = read_json(&world.path("summary.json"))["duration_ms"].as_u64().unwrap();
     assert!(duration < 4_000, "waiting for an output must not lower the rates: {duration} ms");
     // A worker that drains first finishes its outputs.

@@ -39,7 +39,8 @@ fn run(world: &World, outputs: &[String], variables: &[(&str, &str)]) -> Ended {
     command.args(["run", "test.yaml", "--out=json=summary.json"]).envs(variables.iter().copied());
     command.args(outputs.iter().map(|output| format!("--out={output}")));
     let ended = Process::start(&mut command).end(WITHIN);
-    ended.expect(0);
+    // The callers check which outputs have lost metrics.
+    ended.expect(if ended.stderr.contains("did not") { 113 } else { 0 });
     assert_eq!(read_json(&world.path("summary.json"))["totals"]["requests"], 40);
     ended
 }

@@ -20,6 +20,7 @@ use super::documents::Refusal;
 use super::lifecycle;
 use super::status::{Stage, Status};
 use super::status_change::StatusChange;
+use crate::ending::EndedJob;
 use crate::exit::Failure;
 use crate::frontend::{ProgressStyle, say};
 use crate::gate::api_failure;
@@ -45,7 +46,7 @@ pub(crate) struct Session<'a> {
     /// The wishes of clients, which the running test waits for.
     wishes: watch::Sender<Wishes>,
     state: RefCell<State>,
-    result: OnceCell<JobResult>,
+    ended: OnceCell<EndedJob>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -103,7 +104,7 @@ impl<'a> Session<'a> {
             returned_data,
             wishes: watch::Sender::new(Wishes { is_paused: control.is_paused, is_stopped: false }),
             state: RefCell::new(state),
-            result: OnceCell::new(),
+            ended: OnceCell::new(),
         }
     }
 
@@ -127,8 +128,8 @@ impl<'a> Session<'a> {
         if self.is_stopped_by_api() {
             self.state.borrow_mut().stage = Stage::Interrupted;
         } else {
-            let result = self.run_job(test, display, outs, &mut signals).await?;
-            self.state.borrow_mut().stage = final_stage(self.result.get_or_init(|| result));
+            let ended = self.run_job(test, display, outs, &mut signals).await?;
+            self.state.borrow_mut().stage = final_stage(&self.ended.get_or_init(|| ended).result);
         }
 
         let is_interrupted = self.state.borrow().is_interrupted || signals.has_arrived();
@@ -147,7 +148,7 @@ impl<'a> Session<'a> {
         display: ProgressStyle,
         outs: &[Out],
         signals: &mut Signals,
-    ) -> Result<JobResult, Failure> {
+    ) -> Result<EndedJob, Failure> {
         let test = self.script.test_with_setup_data(test, self.setup_data());
         let test = test.map_err(Failure::invalid)?;
         if self.script.test_calls(LifecycleCall::Setup) {
@@ -219,8 +220,8 @@ impl<'a> Session<'a> {
         self.wishes.borrow().is_stopped
     }
 
-    pub(super) fn into_result(self) -> Option<JobResult> {
-        self.result.into_inner()
+    pub(super) fn into_ended_job(self) -> Option<EndedJob> {
+        self.ended.into_inner()
     }
 
     pub(super) fn status(&self) -> Status {
@@ -243,7 +244,7 @@ impl<'a> Session<'a> {
     /// The latest outcomes of the script's thresholds that have samples.
     fn thresholds(&self) -> Vec<ThresholdView> {
         let state = self.state.borrow();
-        let latest = match self.result.get() {
+        let latest = match self.ended.get().map(|ended| &ended.result) {
             Some(result) => Some(&result.summary.thresholds),
             None => state.view.as_ref().map(|view| &view.thresholds),
         };
@@ -262,7 +263,7 @@ impl<'a> Session<'a> {
 
     pub(super) async fn metrics(&self) -> Result<ObservedMetrics, Refusal> {
         let job = self.state.borrow().job;
-        let mut observed = match (self.result.get(), job) {
+        let mut observed = match (self.ended.get().map(|ended| &ended.result), job) {
             (Some(result), _) => ObservedMetrics::of(result, &self.thresholds(), self.script),
             (None, Some(job)) => {
                 let interim = self.local.api().results_so_far(job).await;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use hyperscale_k6::Dialect;
 use hyperscale_metrics::Values;
 use hyperscale_node::{SAMPLE_OUTPUTS, SAMPLED_REQUESTS, SAMPLES_LOST, SAMPLES_PENDING};
-use hyperscale_outputs::{SampleOutput, SampleWriter, WriterContext};
+use hyperscale_outputs::{Loss, LossCause, SampleOutput, SampleWriter, WriterContext};
 use hyperscale_results::{JobResult, pluralize};
 use hyperscale_yaml::Compiled;
 use tokio::time::{sleep, timeout};
@@ -47,8 +47,9 @@ pub(crate) fn start_here(outs: &[Out]) -> Result<Option<SampleWriter>, Failure> 
     Ok(Some(writer))
 }
 
-/// Waits for the outputs of a test that has ended, and reports what they lack.
-pub(crate) async fn finish_here(mut writer: SampleWriter) {
+/// Waits for the outputs of a test that has ended, and reports what they lack. Returns whether they
+/// have lost samples.
+pub(crate) async fn finish_here(mut writer: SampleWriter) -> bool {
     writer.close(BACKEND_FLUSH_MAX, FILE_FLUSH_MAX);
 
     let done = async || {
@@ -64,9 +65,12 @@ pub(crate) async fn finish_here(mut writer: SampleWriter) {
         }
     }
 
-    for loss in writer.losses() {
+    let losses = writer.losses();
+    for loss in &losses {
         warn_of_loss(&loss.output, loss.samples, &loss.reason());
     }
+    // Samples are only pending if the user has skipped the wait, and no output can store a NaN.
+    losses.iter().any(|loss| !matches!(loss.cause, LossCause::Pending | LossCause::NotFinite))
 }
 
 /// With 0 `samples`, the output has taken all samples, but could not be finished.
@@ -157,8 +161,11 @@ pub fn refuse_late(outs: &[Out]) -> Result<(), Failure> {
 }
 
 /// Reports the samples that workers have lost, and the requests that no worker has accounted for.
-pub(crate) fn report_worker_losses(result: &JobResult) {
+/// Returns whether any samples are lost, or were left with an output that is failing.
+pub(crate) fn report_worker_losses(result: &JobResult) -> bool {
     let SampleCounts { requests, confirmed, lost, pending } = SampleCounts::of(result);
+    let has_lost_samples = lost.keys().any(|(_, reason)| *reason != Loss::NOT_FINITE)
+        || pending.keys().any(|(_, reason)| *reason != Loss::ON_THEIR_WAY);
 
     for ((output, reason), samples) in lost {
         warn_of_loss(output, samples, reason);
@@ -178,6 +185,7 @@ pub(crate) fn report_worker_losses(result: &JobResult) {
             pluralize(requests - confirmed, "request")
         ));
     }
+    has_lost_samples
 }
 
 /// The totals of the counters through which workers report on their sample outputs.

@@ -89,25 +89,23 @@ impl Streaming {
     }
 
     /// Flushes the outputs of a finished job, and reports what was not delivered. Lost metrics also
-    /// become warnings of the result, so that its files show them.
-    pub(crate) async fn finish(self, result: Option<&mut JobResult>) -> Result<(), Failure> {
-        if self.has_samples
-            && let Some(result) = result.as_deref()
-        {
-            samples::report_worker_losses(result);
-        }
+    /// become warnings of the result, so that its files show them. Returns whether any were lost.
+    pub(crate) async fn finish(self, result: Option<&mut JobResult>) -> Result<bool, Failure> {
+        let has_lost_samples =
+            self.has_samples && result.as_deref().is_some_and(samples::report_worker_losses);
 
-        let Some(export) = self.export else { return Ok(()) };
+        let Some(export) = self.export else { return Ok(has_lost_samples) };
         let exporter = export.await.map_err(|error| export_failure(&error))?;
         let losses = flush(exporter, result.as_ref().map(|result| result.summary.clone())).await?;
 
         for loss in &losses {
             say(loss);
         }
+        let has_lost_metrics = has_lost_samples || !losses.is_empty();
         if let Some(result) = result {
             result.summary.script_warnings.extend(losses);
         }
-        Ok(())
+        Ok(has_lost_metrics)
     }
 }
 

@@ -35,6 +35,11 @@ pub struct Loss {
 }
 
 impl Loss {
+    /// The reason for [`LossCause::NotFinite`]. Workers report only the reason of a loss.
+    pub const NOT_FINITE: &'static str = "their values are not finite";
+    /// The reason for [`LossCause::Pending`] if the output has had no error.
+    pub const ON_THEIR_WAY: &'static str = "they were still on their way";
+
     /// Describes the cause for the user.
     #[must_use]
     pub fn reason(&self) -> String {
@@ -45,11 +50,11 @@ impl Loss {
                 "the output keeps at most {SERIES_MAX} series; give requests with varying URLs a \
                  `name` tag"
             ),
-            (LossCause::NotFinite, _) => "their values are not finite".to_owned(),
+            (LossCause::NotFinite, _) => Self::NOT_FINITE.to_owned(),
             (LossCause::Undelivered, Some(error)) => error.clone(),
             (LossCause::Undelivered, None) => "the output did not finish in time".to_owned(),
             (LossCause::Pending, Some(error)) => error.clone(),
-            (LossCause::Pending, None) => "they were still on their way".to_owned(),
+            (LossCause::Pending, None) => Self::ON_THEIR_WAY.to_owned(),
         }
     }
 }
