@@ -8,7 +8,6 @@ use hyperscale_runner::Test;
 use hyperscale_runner::ending::{RunOptions, RunOutcome};
 use hyperscale_runner::exit::{Exit, Failure};
 use hyperscale_runner::locust::try_submit;
-use hyperscale_runner::outputs::baseline::Baseline;
 use hyperscale_runner::outputs::{files, row_files, row_paths, samples};
 use hyperscale_runner::series::{JobSeries, STOP_TIMEOUT};
 use hyperscale_runner::signals::Signals;
@@ -80,9 +79,8 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
     check_script_flags(&args, script.as_ref())?;
 
     let baseline = args.outputs.baseline(Some(&compiled.plan), &outs)?;
-    if !args.watch && baseline.as_ref().is_some_and(Baseline::is_strict) {
-        let message = "--baseline-runs, --baseline=FILE and --tolerance need the result of the \
-                       job; add --watch";
+    if !args.watch && baseline.is_some() {
+        let message = "a comparison with a baseline needs the result of the job; add --watch";
         return Err(Failure::new(Exit::Invalid, message));
     }
 
@@ -98,7 +96,7 @@ pub(crate) async fn submit(mut args: Box<SubmitArgs>) -> Result<Exit, Failure> {
         return Box::pin(submit(args)).await;
     };
     if !args.watch {
-        warn_of_unwatched_outputs(&outs, baseline.as_ref());
+        warn_of_unwatched_outputs(&outs);
         // This prints the command that fetches any saved values and failed requests later.
         row_files::say_how_to_fetch(&outs, &watching::results_command(&api), job);
         print(&job.to_string())?;
@@ -218,11 +216,8 @@ fn check_script_flags(args: &SubmitArgs, script: Option<&Script>) -> Result<(), 
 }
 
 /// Says what is left undone without `--watch`. Only raw samples do not need this process.
-fn warn_of_unwatched_outputs(outs: &[files::Out], baseline: Option<&Baseline>) {
+fn warn_of_unwatched_outputs(outs: &[files::Out]) {
     if outs.len() > files::Out::sampling(outs).count() {
         say("outputs are written with --watch only; later, `hyperscale results` writes files");
-    }
-    if baseline.is_some() {
-        say("--baseline compares with --watch only; later, `hyperscale compare` does");
     }
 }

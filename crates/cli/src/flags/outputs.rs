@@ -27,16 +27,16 @@ pub(crate) struct OutputArgs {
     pub(crate) outs: Vec<String>,
     /// Compare this run with the test's baseline, and exit with 99 on a regression. To compare with
     /// a file from `--out json`, give its path. For a baseline of several runs, give a folder or
-    /// repeat the flag. With files, an inconclusive comparison exits with 115
+    /// repeat the flag. Without an earlier run, or if the comparison is inconclusive, it exits with 115
     #[arg(long, value_name = "FILE", num_args = 0..=1, require_equals = true)]
     baseline: Option<Vec<PathBuf>>,
     /// Compare this run with the last N good runs of the test, and allow for the noise between
-    /// them. An inconclusive comparison exits with 115
+    /// them
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(3..=30))]
     pub(crate) baseline_runs: Option<u8>,
     /// Allowed increase in latency over the baseline: 10%, 10ms, or 10%,10ms for the larger of the
-    /// two. This turns on --baseline unless --against is given, and an inconclusive comparison exits
-    /// with 115 [default: 5% to 10%, depending on the noise; 10% with --against]
+    /// two. This turns on --baseline unless --against is given
+    /// [default: 5% to 10%, depending on the noise; 10% with --against]
     #[arg(long, value_name = "SHARE")]
     pub(crate) tolerance: Option<Tolerance>,
     #[command(flatten)]

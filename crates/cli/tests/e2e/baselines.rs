@@ -117,3 +117,13 @@ fn compare_says_why_it_skips_newer_runs() {
     assert_skipped(&comparison, &runs[2], "it was inconclusive");
     assert_skipped(&comparison, &runs[3], "the load generator was the bottleneck");
 }
+
+#[test]
+fn a_run_without_an_earlier_one_is_inconclusive() {
+    let world = world_with_history(&good_runs(1));
+
+    let shown = world.run(["results", "last", "--baseline"]);
+
+    shown.refuses(115, &["to record the first baseline"]);
+    assert!(shown.stdout.contains("there is no earlier run"), "{shown}");
+}

@@ -94,7 +94,7 @@ fn a_file_gates_a_run_without_any_history() {
 }
 
 #[test]
-fn an_inconclusive_comparison_is_reported_and_fails_in_strict_mode() {
+fn an_inconclusive_comparison_is_reported_and_does_not_pass() {
     let world = World::new();
     let target = world.target();
     write_test(&world, &target, FEW, 40);
@@ -111,14 +111,14 @@ fn an_inconclusive_comparison_is_reported_and_fails_in_strict_mode() {
         assert!(junit.lines().any(|line| line.contains(tag) && line.contains(why)), "{junit}");
     };
 
-    check("run --baseline shop.yaml --out json=few.json", 0, "no earlier run");
+    check("run --baseline shop.yaml --out json=few.json", 115, "no earlier run");
     check("results last --tolerance 10%", 115, "no earlier run");
     hyperscale(&world, "compare --tolerance 10%").refuses(115, &["no earlier run"]);
     check("results last --baseline=few.json", 115, "too few requests");
     hyperscale(&world, "compare few.json last").expect(115);
     std::fs::remove_dir_all(world.path("state")).unwrap();
     world.write("state", "");
-    check("run shop.yaml --baseline", 0, "cannot be written");
+    check("run shop.yaml --baseline", 115, "cannot be written");
     check("run shop.yaml --tolerance 10%", 115, "cannot be written");
 }
 

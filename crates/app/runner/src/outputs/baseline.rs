@@ -22,6 +22,10 @@ use crate::result_file::StoredRun;
 pub const NO_EARLIER_RUN: &str =
     "there is no earlier run of this test that completed and was conclusive";
 
+const FIRST_RUN_ADVICE: &str = "to record the first baseline, run the test once without a comparison; \
+    in CI, keep the history between builds, or save a run with --out json=main.json and compare \
+    with --baseline=main.json";
+
 const NO_HISTORY: &str = "the history of this machine cannot be written";
 
 /// How the user has asked for a comparison.
@@ -84,6 +88,8 @@ pub(crate) struct BaselineOutcome {
     gate_flags: String,
     /// Whether `hyperscale baseline` can choose the run to compare with.
     uses_marked_run: bool,
+    /// Whether the history has no run to compare with.
+    is_first_run: bool,
     is_stdout_taken: bool,
 }
 
@@ -151,11 +157,6 @@ impl Baseline {
             && self.files.iter().all(is_flawed)
     }
 
-    /// Whether an inconclusive comparison ends with exit code 115.
-    pub const fn is_strict(&self) -> bool {
-        !self.files.is_empty() || self.recent_runs.is_some() || self.tolerance.is_some()
-    }
-
     /// Compares a result with its baseline, and records the comparison in the result's summary.
     pub(crate) async fn evaluate(
         &self,
@@ -166,19 +167,20 @@ impl Baseline {
         // the verdict that the run had without that comparison.
         result.summary.forget_comparison();
 
-        let (inconclusive_reason, comparison) =
-            match self.find_and_compare(result, location).await? {
-                Lookup::Compared(mut comparison) => {
-                    // The differences that `--accept` names do not make the comparison
-                    // inconclusive.
-                    accept(&mut comparison, &self.accepted);
-                    (comparison.inconclusive.clone(), Some(*comparison))
-                }
-                Lookup::NoBaseline { reason } => (Some(reason.to_owned()), None),
-            };
+        let lookup = self.find_and_compare(result, location).await?;
+        let is_first_run = self.files.is_empty()
+            && matches!(lookup, Lookup::NoBaseline { reason: NO_EARLIER_RUN });
+        let (inconclusive_reason, comparison) = match lookup {
+            Lookup::Compared(mut comparison) => {
+                // The differences that `--accept` names do not make the comparison
+                // inconclusive.
+                accept(&mut comparison, &self.accepted);
+                (comparison.inconclusive.clone(), Some(*comparison))
+            }
+            Lookup::NoBaseline { reason } => (Some(reason.to_owned()), None),
+        };
 
         let summary = &mut result.summary;
-        // The headline and the JUnit report show this reason, even if the verdict stays the same.
         summary.not_compared = inconclusive_reason
             .map(|reason| format!("the run could not be compared with a baseline: {reason}"));
 
@@ -193,6 +195,7 @@ impl Baseline {
                 HistoryLocation::Local => String::new(),
                 HistoryLocation::Gate(api) => api.as_flag(),
             },
+            is_first_run,
             uses_marked_run: self.files.is_empty() && self.recent_runs.is_none(),
             is_stdout_taken: self.is_stdout_taken,
         })
@@ -217,8 +220,6 @@ impl Baseline {
 
         let local = match history::with_run(result.summary.job) {
             Ok(Some(local)) => local,
-            // A strict comparison needs no error to fail the command, because it is inconclusive.
-            Err(failure) if !self.is_strict() => return Err(failure),
             // The cause was reported when the run opened the history.
             Ok(None) | Err(_) => return Ok(Lookup::NoBaseline { reason: NO_HISTORY }),
         };
@@ -249,9 +250,7 @@ impl Baseline {
         Ok(Lookup::of(comparison))
     }
 
-    /// A regression fails the run. A reason why it was `not_compared` makes it inconclusive, but
-    /// only if the comparison is strict, or is alarming, for example because the steps or the load
-    /// differ.
+    /// A regression fails the run, and a reason why it was `not_compared` makes it inconclusive.
     fn verdict(
         &self,
         comparison: Option<&Comparison>,
@@ -269,10 +268,7 @@ impl Baseline {
         }
 
         let is_alarming = comparison.is_some_and(Comparison::is_alarming);
-        if self.is_strict() || is_alarming {
-            return not_compared.map(|reason| ClientVerdict::NotCompared { reason, is_alarming });
-        }
-        None
+        not_compared.map(|reason| ClientVerdict::NotCompared { reason, is_alarming })
     }
 }
 
@@ -324,8 +320,11 @@ impl BaselineOutcome {
         Self { comparison, is_stdout_taken, ..Self::default() }
     }
 
-    /// Shows what changed.
+    /// Shows what changed, or how to get a baseline.
     pub(crate) fn show(&self) -> Result<(), Failure> {
+        if self.is_first_run {
+            say(FIRST_RUN_ADVICE);
+        }
         let Some(comparison) = &self.comparison else { return Ok(()) };
         for line in hyperscale_wording::comparison_text(comparison).lines().map(plain) {
             print(&line, self.is_stdout_taken)?;
