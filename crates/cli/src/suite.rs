@@ -33,7 +33,7 @@ pub(crate) async fn run(
     location: impl SuiteLocation,
 ) -> Result<Exit, Failure> {
     refuse_flags(args)?;
-    let SuiteFiles { tests, skipped } = SuiteFiles::find(args.sources, args.load)?;
+    let SuiteFiles { tests, skipped, .. } = SuiteFiles::find(args.sources, args.load)?;
 
     let input = SuiteInput {
         tests,

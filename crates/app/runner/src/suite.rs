@@ -93,19 +93,33 @@ struct OutFlags {
     for_suite: Vec<String>,
     /// Outputs that each test gets separately.
     per_test: Vec<String>,
+    /// The files of all tests, whose names tell those outputs apart.
+    tests: Vec<String>,
 }
 
 impl OutFlags {
-    fn split(outs: &[String]) -> Self {
+    fn split(outs: &[String], tests: &[String]) -> Self {
         let (for_suite, per_test) =
             outs.iter().cloned().partition(|out| SUITE_KINDS.contains(&kind_of(out)));
-        Self { for_suite, per_test }
+        Self { for_suite, per_test, tests: tests.to_vec() }
+    }
+
+    /// The part of a test's path that the names of its outputs get: the stem if that is unique.
+    fn label_of(&self, test: &str) -> String {
+        let stem = Path::new(test).file_stem().unwrap_or_default();
+        let has_stem = |other: &&String| Path::new(other).file_stem() == Some(stem);
+        if self.tests.iter().filter(has_stem).count() == 1 {
+            return stem.display().to_string();
+        }
+
+        let parts = test.split(['/', '\\', '.', ':']).filter(|part| !part.is_empty());
+        Vec::from_iter(parts).join("-")
     }
 }
 
 /// Runs all tests, even after one has failed. After an interrupt, the rest are listed as not run.
 pub async fn run(mut input: SuiteInput<'_>, location: impl SuiteLocation) -> Result<Exit, Failure> {
-    let out_flags = OutFlags::split(input.out_flags);
+    let out_flags = OutFlags::split(input.out_flags, &input.tests);
     let suite_outs = files::parse(&out_flags.for_suite)?;
     let tests = std::mem::take(&mut input.tests);
     let skipped = std::mem::take(&mut input.skipped);
@@ -227,14 +241,18 @@ impl<L: SuiteLocation> SuiteRunner<'_, L> {
     }
 
     /// Writes the suite's outputs, and prints its summary even if that fails. The exit code is that
-    /// of the first failed test, or else of the first inconclusive one.
+    /// of the first failed test, or else 115 if a test is inconclusive or was left out.
     fn finish(&self, outs: &[Out]) -> Result<Exit, Failure> {
         let written = files::write_suite(outs, &self.suite);
 
         print(&format!("\n{}", self.suite.text()), self.is_stdout_taken)?;
 
         written?;
-        Ok(self.suite.decisive_test_index().map_or(Exit::Passed, |index| self.exits[index]))
+        Ok(match self.suite.decisive_test_index() {
+            Some(index) => self.exits[index],
+            None if self.suite.skipped.is_empty() => Exit::Passed,
+            None => Exit::Inconclusive,
+        })
     }
 }
 
@@ -297,8 +315,9 @@ fn prepare(
     test.compiled
         .outputs
         .retain(|(kind, _)| out_flags.for_suite.iter().all(|out| kind_of(out) != kind));
+    let label = out_flags.label_of(file);
     let own: Vec<String> =
-        out_flags.per_test.iter().map(|out| out_flag_for_test(out, file)).collect();
+        out_flags.per_test.iter().map(|out| out_flag_for_test(out, &label)).collect();
     let outs = row_paths::outputs_for(&own, &mut test.compiled, test.script.as_ref(), file)?;
     location.prepare_test(&mut test, &outs)?;
     Ok((test, outs))
@@ -317,8 +336,8 @@ fn names_saved_file(failure: &Failure, earlier: &[Member]) -> bool {
     names.any(|name| message.contains(name))
 }
 
-/// Makes `html=report.html` into `html=report-login.html` for `login.yaml`.
-fn out_flag_for_test(out: &str, test: &str) -> String {
+/// Makes `html=report.html` into `html=report-login.html` for the label `login`.
+fn out_flag_for_test(out: &str, label: &str) -> String {
     let Some((kind, path)) = out.split_once('=') else { return out.to_owned() };
     let is_file = path != "-" && !path.contains("://");
     if !KINDS_PER_TEST.contains(&kind) || !is_file {
@@ -330,6 +349,24 @@ fn out_flag_for_test(out: &str, test: &str) -> String {
 
     // Splitting at the first dot keeps an ending such as `.csv.gz` together.
     let (stem, ending) = name.split_at(name.find('.').unwrap_or(name.len()));
-    let test = Path::new(test).file_stem().unwrap_or_default().display();
-    format!("{kind}={}", Path::new(path).with_file_name(format!("{stem}-{test}{ending}")).display())
+    format!(
+        "{kind}={}",
+        Path::new(path).with_file_name(format!("{stem}-{label}{ending}")).display()
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tests_with_the_same_stem_get_different_outputs() {
+        let tests =
+            ["t/login.yaml", "t/eu/login.yaml", "t/login.js", "t/pay.yaml"].map(String::from);
+        let flags = OutFlags::split(&[], &tests);
+
+        let labels = tests.each_ref().map(|test| flags.label_of(test));
+
+        assert_eq!(labels, ["t-login-yaml", "t-eu-login-yaml", "t-login-js", "pay"]);
+    }
 }

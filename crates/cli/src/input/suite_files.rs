@@ -1,36 +1,40 @@
 //! Finds the tests of a suite, and those that it leaves out.
 
+mod folder;
+
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use hyperscale_locust::is_locustfile;
 use hyperscale_report::SkippedTest;
-use hyperscale_runner::exit::{Exit, Failure};
-use hyperscale_system::paths::{comparison_key, with_slashes};
+use hyperscale_runner::exit::Failure;
+use hyperscale_system::paths::with_slashes;
 use hyperscale_yaml::FileRole;
 
+use self::folder::{Candidate, Folder, Language, identity};
 use super::source::TestFile;
 use crate::console::print::say;
 use crate::flags::address::as_url;
 use crate::flags::load::LoadArgs;
 
-/// Subfolders are searched to this depth, because symbolic links can form a cycle.
-const DEPTH_MAX: usize = 8;
-
 /// The files that the arguments of a suite stand for.
 #[derive(Debug, Default)]
 pub(crate) struct SuiteFiles {
     pub(crate) tests: Vec<String>,
+    /// The tests that cannot run with these flags. They keep the suite from passing.
     pub(crate) skipped: Vec<SkippedTest>,
+    /// The files that a folder must not add, because they are named or have been found before.
+    known: BTreeSet<PathBuf>,
 }
 
 impl SuiteFiles {
-    /// Expands the arguments of a suite. A file stands for itself, and a folder for the YAML tests
-    /// that are directly in it, sorted by name.
+    /// Expands the arguments of a suite. A file stands for itself, and a folder for the tests in it
+    /// and in its subfolders, sorted by path.
     pub(crate) fn find(sources: &[String], args: &LoadArgs) -> Result<Self, Failure> {
         let of_set = args.sets.iter().rev().find_map(|set| set.strip_prefix("environment="));
         let environment = args.environment.as_deref().or(of_set);
 
-        let mut files = Self::default();
+        let known = sources.iter().map(|source| identity(Path::new(source))).collect();
+        let mut files = Self { known, ..Self::default() };
         for source in sources {
             if source == "-" || as_url(source).is_some() {
                 let message =
@@ -39,7 +43,7 @@ impl SuiteFiles {
                 return Err(Failure::invalid(message));
             }
             if Path::new(source).is_dir() {
-                files.add_folder(source, sources, environment)?;
+                files.add_folder(source, environment)?;
             } else {
                 files.tests.push(source.clone());
             }
@@ -47,94 +51,65 @@ impl SuiteFiles {
         Ok(files)
     }
 
-    /// Adds the YAML tests of a folder. Other tests in it are recorded as skipped, unless they are
-    /// among the `sources`, so that a passing suite does not hide them. Files that are not tests
-    /// are only mentioned. `environment` is the selected entry of a test's `environments`, which
-    /// can add workflows.
-    fn add_folder(
-        &mut self,
-        folder: &str,
-        sources: &[String],
-        environment: Option<&str>,
-    ) -> Result<(), Failure> {
-        let paths = visible_entries(Path::new(folder))
-            .map_err(|error| Failure::caused(Exit::Io, &format!("cannot read {folder}"), &error))?;
+    /// `environment` is the selected entry of a test's `environments`, which can add workflows.
+    fn add_folder(&mut self, name: &str, environment: Option<&str>) -> Result<(), Failure> {
+        let folder = Folder::read(Path::new(name))?;
 
-        let tests_before = self.tests.len();
-        for path in paths {
-            let name = with_slashes(&path);
-            if is_yaml(&path) {
-                match TestFile::read(&name)?.role(environment) {
-                    FileRole::Test => self.tests.push(name),
-                    // A library is only meant to be included, and a foreign file is another tool's.
-                    FileRole::Library => say(&format!("left out: {name}, which has no workflows")),
-                    FileRole::Foreign(kind) => {
-                        say(&format!("left out: {name}, which is {kind} and not a test"));
-                    }
-                    FileRole::TestOfOtherEnvironments(names) => {
-                        let names = names.join(" or ");
-                        self.skip(
-                            name,
-                            format!("it has workflows only with --environment {names}"),
-                        );
-                    }
+        let mut has_test = false;
+        for file in &folder.files {
+            let path = with_slashes(&file.path);
+            if !self.known.insert(identity(&file.path)) {
+                has_test = true;
+                continue;
+            }
+
+            match role_of(file, &folder, environment)? {
+                Role::Test => {
+                    has_test = true;
+                    self.tests.push(path);
                 }
-            } else if may_have_unnamed_test(&path, sources, DEPTH_MAX) {
-                let kind = if path.is_dir() { "subfolder" } else { "script" };
-                self.skip(name, format!("a {kind} runs only if it is named"));
+                Role::NeedsEnvironment(reason) => {
+                    say(&format!("left out: {path}; {reason}"));
+                    self.skipped.push(SkippedTest { path, reason });
+                }
+                Role::NoTest(reason) => say(&format!("left out: {path}, which {reason}")),
             }
         }
 
-        if self.tests.len() == tests_before {
-            let message = format!("there is no test file directly in {folder}");
-            return Err(Failure::invalid(message));
+        if !has_test {
+            return Err(Failure::invalid(format!("there is no test file in {name}")));
         }
         Ok(())
     }
-
-    fn skip(&mut self, path: String, reason: String) {
-        say(&format!("left out: {path}; {reason}"));
-        self.skipped.push(SkippedTest { path, reason });
-    }
 }
 
-/// Returns whether a path is or contains a test that is not among the `sources`. A path that cannot
-/// be read counts as one, so that the suite mentions it.
-fn may_have_unnamed_test(path: &Path, sources: &[String], depth: usize) -> bool {
-    let key_of = |path: &Path| std::path::absolute(path).map(|absolute| comparison_key(&absolute));
-    let Ok(key) = key_of(path) else { return true };
-    if sources.iter().any(|source| key_of(Path::new(source)).is_ok_and(|named| named == key)) {
-        return false;
-    }
-
-    let name = path.display().to_string();
-    if path.is_dir() {
-        let Ok(entries) = visible_entries(path) else { return true };
-        depth == 0 || entries.iter().any(|entry| may_have_unnamed_test(entry, sources, depth - 1))
-    } else if is_yaml(path) {
-        !TestFile::read(&name)
-            .is_ok_and(|file| matches!(file.role(None), FileRole::Library | FileRole::Foreign(_)))
-    } else {
-        hyperscale_loader::is_script(&name) || is_locustfile(&name)
-    }
+/// What a file is to a suite. Each text gives the reason.
+enum Role {
+    Test,
+    NeedsEnvironment(String),
+    NoTest(String),
 }
 
-fn is_yaml(path: &Path) -> bool {
-    let ending = path.extension().unwrap_or_default().to_ascii_lowercase();
-    (ending == "yaml" || ending == "yml") && !path.is_dir()
-}
+fn role_of(file: &Candidate, folder: &Folder, environment: Option<&str>) -> Result<Role, Failure> {
+    if folder.has_as_module(file) {
+        return Ok(Role::NoTest("is a part of another file".to_owned()));
+    }
+    if file.language != Language::Yaml {
+        return Ok(Role::Test);
+    }
 
-/// Returns the sorted entries of a folder, except for hidden ones.
-fn visible_entries(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
-    let mut paths = Vec::new();
-    for entry in std::fs::read_dir(folder)? {
-        let entry = entry?;
-        if !entry.file_name().as_encoded_bytes().starts_with(b".") {
-            paths.push(entry.path());
+    Ok(match TestFile::read(&with_slashes(&file.path))?.role(environment) {
+        FileRole::Test => Role::Test,
+        FileRole::Library => Role::NoTest("has no workflows".to_owned()),
+        FileRole::Foreign(kind) => Role::NoTest(format!("is {kind} and not a test")),
+        FileRole::TestOfOtherEnvironments(names) => {
+            let reason = format!("has workflows only with --environment {}", names.join(" or "));
+            match environment {
+                Some(_) => Role::NoTest(reason),
+                None => Role::NeedsEnvironment(format!("it {reason}")),
+            }
         }
-    }
-    paths.sort();
-    Ok(paths)
+    })
 }
 
 #[cfg(test)]
@@ -142,19 +117,12 @@ mod tests {
     use super::*;
 
     const TEST: &str = "workflows: { w: { load: once, steps: [ get: / ] } }";
+    const SCRIPT: &str = "import http from 'k6/http';\nexport default function () {}";
 
-    /// Returns the names of the tests and of the skipped paths in a sample folder.
-    fn find(sources: &[&str], environment: Option<&str>) -> [String; 2] {
+    /// Returns the names of the tests and of the skipped paths in a folder with these files.
+    fn find(files: &[(&str, &str)], sources: &[&str], environment: Option<&str>) -> [String; 2] {
         let folder = tempfile::tempdir().unwrap();
-        for (name, text) in [
-            ("a.yaml", TEST),
-            ("b.yaml", &format!("environments: {{ staging: {{ {TEST} }} }}")),
-            ("loads.yaml", "environments: { staging: { workflows: { w: { load: once } } } }"),
-            ("checkout/cards/pay.yaml", TEST),
-            ("docker-compose.yml", "services: { web: { image: nginx } }"),
-            ("deploy/web.yaml", "apiVersion: v1\nkind: Pod\n---\napiVersion: v1\nkind: Service"),
-            ("shared/target.yaml", "target: http://127.0.0.1"),
-        ] {
+        for (name, text) in files {
             let path = folder.path().join(name);
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, text).unwrap();
@@ -171,14 +139,59 @@ mod tests {
 
     #[test]
     fn a_test_with_workflows_in_an_environment_runs_if_that_is_chosen() {
-        assert_eq!(find(&[""], Some("staging")), ["a.yaml b.yaml", "checkout"]);
-        assert_eq!(find(&[""], None), ["a.yaml", "b.yaml checkout"]);
+        let of_staging = format!("environments: {{ staging: {{ {TEST} }} }}");
+        let files = [
+            ("a.yaml", TEST),
+            ("b.yaml", &of_staging),
+            ("loads.yaml", "environments: { staging: { workflows: { w: { load: once } } } }"),
+        ];
+
+        assert_eq!(find(&files, &[""], Some("staging")), ["a.yaml b.yaml", ""]);
+        assert_eq!(find(&files, &[""], Some("production")), ["a.yaml", ""]);
+        assert_eq!(find(&files, &[""], None), ["a.yaml", "b.yaml"]);
     }
 
     #[test]
-    fn a_subfolder_is_not_reported_if_all_its_tests_are_named() {
-        let found = find(&["", "checkout/cards"], Some("staging"));
+    fn a_folder_has_the_tests_of_all_languages_and_subfolders() {
+        let files = [
+            ("api.js", SCRIPT),
+            ("checkout/cards/pay.yaml", TEST),
+            ("checkout/shop.py", "from locust import HttpUser\nclass Buyer(HttpUser): pass"),
+            ("search.ts", "export const options = {};\nexport function search() {}"),
+        ];
 
-        assert_eq!(found, ["a.yaml b.yaml checkout/cards/pay.yaml", ""]);
+        let [tests, _] = find(&files, &[""], None);
+
+        assert_eq!(tests, "api.js checkout/cards/pay.yaml checkout/shop.py search.ts");
+    }
+
+    #[test]
+    fn modules_and_the_files_of_other_tools_are_not_tests() {
+        let including = format!("# Like main.js\ninclude: shared/base.yaml\n{TEST}");
+        let files = [
+            ("a.yaml", &*including),
+            ("main.js", "import login from './lib/login';\nexport default () => login();"),
+            ("lib/login.js", SCRIPT),
+            ("lib/options.js", "export const options = { vus: 2 };"),
+            ("locustfile.py", "from users.base import Base"),
+            ("users/base.py", "from locust import User\nclass Base(User): pass"),
+            ("shared/base.yaml", TEST),
+            ("shared/accounts.yaml", "- name: ann"),
+            ("docker-compose.yml", "services: { web: { image: nginx } }"),
+            ("eslint.config.js", "export default [];"),
+            ("node_modules/tool/index.js", SCRIPT),
+            ("seed.py", "print('seeding')"),
+        ];
+
+        assert_eq!(find(&files, &[""], None), ["a.yaml locustfile.py main.js", ""]);
+    }
+
+    #[test]
+    fn a_test_that_is_named_and_in_a_folder_runs_once() {
+        let files = [("a.yaml", TEST), ("checkout/pay.yaml", TEST), ("z.js", SCRIPT)];
+
+        let [tests, _] = find(&files, &["z.js", "", "checkout"], None);
+
+        assert_eq!(tests, "z.js a.yaml checkout/pay.yaml");
     }
 }

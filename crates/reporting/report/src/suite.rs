@@ -45,14 +45,8 @@ impl SuiteTest {
         format!("| {} | {file} | {verdict} | {statistics}\n", self.sign())
     }
 
-    /// Whether many of its requests failed without a threshold that covers them.
-    fn has_uncovered_failures(&self) -> bool {
-        self.result.as_ref().is_some_and(|result| result.summary.unjudged_failures.is_some())
-    }
-
     fn sign(&self) -> &'static str {
         match self.exit_code {
-            0 if self.has_uncovered_failures() => "!",
             0 => "✓",
             INCONCLUSIVE => "?",
             _ => "✗",
@@ -60,7 +54,7 @@ impl SuiteTest {
     }
 }
 
-/// A file or a subfolder that may have tests, and that a suite has not run.
+/// A test in one of its folders that a suite has not run.
 #[derive(Debug)]
 pub struct SkippedTest {
     /// Its path.
@@ -88,7 +82,11 @@ impl Suite {
     }
 
     fn exit_code(&self) -> u8 {
-        self.decisive_test_index().map_or(0, |index| self.tests[index].exit_code)
+        match self.decisive_test_index() {
+            Some(index) => self.tests[index].exit_code,
+            None if self.skipped.is_empty() => 0,
+            None => INCONCLUSIVE,
+        }
     }
 
     fn headline(&self) -> String {
@@ -100,13 +98,8 @@ impl Suite {
         let succeeded = self.tests.iter().filter(|test| test.exit_code == 0).count();
         let all = pluralize(self.tests.len() as u64, "test");
         let mut headline = format!("SUITE {word}: {succeeded} of {all} succeeded");
-
-        let uncovered = self.tests.iter().filter(|test| test.has_uncovered_failures()).count();
-        if uncovered > 0 && self.exit_code() == 0 {
-            headline += &format!(", but {uncovered} had failed requests that no threshold covers");
-        }
         if !self.skipped.is_empty() {
-            headline += &format!("; {} left out", pluralize(self.skipped.len() as u64, "path"));
+            headline += &format!("; {} left out", pluralize(self.skipped.len() as u64, "test"));
         }
         headline
     }
@@ -198,19 +191,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_suite_that_passes_mentions_uncovered_failures_and_what_it_left_out() {
-        let mut result = crate::sample::result();
-        result.summary.unjudged_failures = Some(18);
+    fn a_suite_that_leaves_out_a_test_does_not_pass() {
+        let result = crate::sample::result();
         let test =
             SuiteTest { file: "a.yaml".into(), exit_code: 0, result: Some(result), error: None };
         let skipped = SkippedTest { path: "checkout".into(), reason: "not named".into() };
 
         let suite = Suite { tests: vec![test], skipped: vec![skipped] };
 
-        assert!(suite.text().starts_with(
-            "SUITE PASSED: 1 of 1 test succeeded, but 1 had failed requests that no threshold \
-             covers; 1 path left out\n ! a.yaml"
-        ));
+        let start = "SUITE INCONCLUSIVE: 1 of 1 test succeeded; 1 test left out\n";
+        assert!(suite.text().starts_with(start), "{}", suite.text());
+        assert_eq!(suite.json()["exit_code"], 115);
         assert!(suite.text().ends_with("\n - checkout  left out: not named"));
         assert!(suite.markdown().contains("| - | `checkout` | left out: `not named` |"));
         assert!(suite.junit().contains("<skipped message=\"not named\"/>"));

@@ -33,9 +33,7 @@ fn files_that_cannot_be_read_are_named() {
     std::fs::create_dir(world.path("directory")).unwrap();
     world.run(["plan", "directory"]).refuses(104, &["directory", "Is a directory"]);
     for command in ["run", "validate"] {
-        world
-            .run([command, "directory"])
-            .refuses(104, &["there is no test file directly in directory"]);
+        world.run([command, "directory"]).refuses(104, &["there is no test file in directory"]);
     }
     refused(&world, Path::new("/proc/self/mem"), &["/proc/self/mem"]);
 }
