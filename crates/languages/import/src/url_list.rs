@@ -33,6 +33,11 @@ pub enum UrlListError {
     #[error("line {line} has more text after its URL; write a space within a URL as %20")]
     TrailingText { line: usize },
     #[error(
+        "line {line} seems to have another column after its URL; remove that column, or put the \
+         line in double quotes if all of it is the URL"
+    )]
+    SecondColumn { line: usize },
+    #[error(
         "line {line} has credentials in its URL; remove them, and send them with --auth or `auth`"
     )]
     Credentials { line: usize },
@@ -60,6 +65,7 @@ impl UrlList {
     #[must_use]
     pub fn recognizes(text: &str) -> bool {
         entries(text).next().is_some_and(|(line, entry)| {
+            let entry = unquoted(entry);
             let (_, url) = split_method(entry);
             let is_absolute = url.starts_with("http://") || url.starts_with("https://");
             is_absolute || ListedRequest::parse(entry, line).is_ok()
@@ -72,7 +78,12 @@ impl UrlList {
     ///
     /// If a line is neither a request, a comment, nor blank.
     pub fn parse(text: &str) -> Result<Self, UrlListError> {
-        let requests = entries(text).map(|(line, entry)| ListedRequest::parse(entry, line));
+        if let Some(line) = line_with_second_column(text) {
+            return Err(UrlListError::SecondColumn { line });
+        }
+
+        let requests =
+            entries(text).map(|(line, entry)| ListedRequest::parse(unquoted(entry), line));
         let mut list = Self { requests: requests.collect::<Result<_, _>>()?, target: None };
         if list.requests.is_empty() {
             return Err(UrlListError::Empty);
@@ -160,9 +171,32 @@ impl ListedRequest {
 
 /// Returns the lines that should be requests, with their numbers.
 fn entries(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let lines = (1..).zip(text.lines().map(|line| unquoted(line.trim())));
-    let entries = lines.filter(|(_, entry)| !entry.is_empty() && !entry.starts_with('#'));
-    entries.skip_while(|(_, entry)| TITLES.iter().any(|title| title.eq_ignore_ascii_case(entry)))
+    let is_title = |entry| TITLES.iter().any(|title| title.eq_ignore_ascii_case(unquoted(entry)));
+    let is_blank = |entry| unquoted(entry).is_empty() || unquoted(entry).starts_with('#');
+
+    let lines = (1..).zip(text.lines().map(str::trim));
+    lines.filter(move |(_, entry)| !is_blank(entry)).skip_while(move |(_, entry)| is_title(entry))
+}
+
+/// Finds a line that ends in a further cell of a spreadsheet, such as a number of visits. A URL can
+/// contain commas too, so text counts only if every line ends in it.
+fn line_with_second_column(text: &str) -> Option<usize> {
+    let is_table = entries(text).all(|(_, entry)| last_cell(entry).is_some());
+
+    let found = entries(text).find(|(_, entry)| {
+        let is_number = |cell: &str| cell.chars().all(|c| c.is_ascii_digit() || c == '.');
+        let has_quoted_cells = ["\",", "\";"].iter().any(|end| entry.contains(end));
+        is_table
+            || (entry.starts_with('"') && has_quoted_cells)
+            || (!entry.contains('?') && last_cell(entry).is_some_and(is_number))
+    });
+    found.map(|(line, _)| line)
+}
+
+/// The text after the last delimiter of an unquoted line, unless it plainly continues the URL.
+fn last_cell(entry: &str) -> Option<&str> {
+    let (_, cell) = entry.rsplit_once([',', ';']).filter(|_| !entry.starts_with('"'))?;
+    (!cell.contains(['/', '?', '&', '='])).then_some(cell)
 }
 
 /// A spreadsheet puts quotes around a URL with a comma.
@@ -270,6 +304,27 @@ HTTPS://cdn.test:8443/é\".png
         for (line, start) in cases {
             let message = UrlList::parse(&format!("/a\n{line}")).unwrap_err().to_string();
             assert!(message.starts_with(start) && !message.contains("secret"), "{message}");
+        }
+    }
+
+    #[test]
+    fn a_second_column_is_not_taken_for_a_part_of_the_url() {
+        let tables = [
+            ("http://shop.test/a,120", 1),
+            ("/a\n/b;120", 2),
+            ("/a?page=1,home\n/b,cart", 1),
+            ("/a\n\"/b\",\"120\"", 2),
+        ];
+        for (text, expected) in tables {
+            let error = UrlList::parse(text).unwrap_err();
+            assert!(
+                matches!(error, UrlListError::SecondColumn { line } if line == expected),
+                "{text}"
+            );
+        }
+
+        for text in ["\"/a,120\"", "/a\n/b?ids=1,2", "/a;jsessionid=1", "/w_1,h_2/a.png"] {
+            UrlList::parse(text).unwrap();
         }
     }
 
