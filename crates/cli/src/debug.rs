@@ -1,22 +1,20 @@
 //! `run --debug` and `import --verify`: one iteration of each workflow, with all its traffic.
 //!
-//! The test runs as usual, on the local system and the real engine. Only its plan is smaller: each
-//! workflow runs once, one after the other, without thresholds.
+//! The test runs as usual, on the local system and the real engine. Its plan is that of a smoke run,
+//! except that the workflows run one after the other.
 
 mod printer;
 
 use std::collections::BTreeSet;
 use std::io::{IsTerminal as _, Write as _};
 use std::sync::mpsc::sync_channel;
-use std::time::Duration;
 
 use hyperscale_import::Replayed;
 use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::{
-    Action, After, DEADLINE_DEFAULT, Load, Plan, RunSettings, ScriptPart, Transcript,
-    TranscriptEntry, Workflow,
+    Action, After, Load, Plan, RunSettings, ScriptPart, Transcript, TranscriptEntry, Workflow,
 };
-use hyperscale_report::flow_lines;
+use hyperscale_report::{flow_lines, headline};
 use hyperscale_results::{JobResult, RunStatus, plain, pluralize};
 use hyperscale_runner::Test;
 use hyperscale_runner::ending::add_verdict_of_master;
@@ -29,12 +27,14 @@ use hyperscale_yaml::Compiled;
 use self::printer::Printer;
 use crate::console::print::say;
 use crate::flags::outputs::OutputArgs;
+use crate::input::smoke::reduce_to_smoke_run;
 use crate::k6;
 
 /// Queue length for the terminal. When it is full, the test blocks.
 const ENTRIES_MAX: usize = 64;
 
-/// Runs each workflow once, and prints every request with its response, or only those of `step`.
+/// Runs a test that is compiled as a smoke run, and prints every request with its response, or only
+/// those of `step`.
 pub(crate) async fn debug(
     Test { mut compiled, locustfile, .. }: Test,
     step: Option<&str>,
@@ -45,7 +45,7 @@ pub(crate) async fn debug(
     }
     print_data_formats(&compiled);
 
-    run_each_once(&mut compiled.plan);
+    run_in_turn(&mut compiled.plan);
     let is_colored = !outputs.is_colorless() && std::io::stdout().is_terminal();
     let printer = Printer::new(compiled.plan.clone(), step, is_colored)?;
 
@@ -53,6 +53,10 @@ pub(crate) async fn debug(
     let attendant = locustfile.map(Attendant::begin).transpose()?;
     let (mut result, printer) = Box::pin(run(compiled, printer)).await?;
     let exit = report_end(&result, &printer);
+    // The requests do not show that a script's check or an added threshold has failed.
+    if exit != Exit::Passed && printer.failed.is_empty() && result.summary.cause.is_none() {
+        say(&plain(&headline(&result.summary)));
+    }
 
     let Some(attendant) = attendant else { return Ok(exit) };
     add_verdict_of_master(&mut result, &attendant.finish().await?, LocustCommand::Own);
@@ -88,7 +92,9 @@ pub(crate) async fn verify(
     mut compiled: Compiled,
     keeps_requests: bool,
 ) -> Result<Verification, Failure> {
-    run_each_once(&mut compiled.plan);
+    reduce_to_smoke_run(&mut compiled)?;
+    compiled.plan.thresholds.clear();
+    run_in_turn(&mut compiled.plan);
     let mut printer = Printer::new(compiled.plan.clone(), None, false)?;
     printer.is_brief = true;
     printer.kept = keeps_requests.then(Vec::new);
@@ -153,19 +159,18 @@ fn report_end(result: &JobResult, printer: &Printer) -> Exit {
     exit_of(result, ExitRules::Own)
 }
 
-/// Makes each workflow run once, one after the other in the order of their dependencies.
-fn run_each_once(plan: &mut Plan) {
+/// Makes the workflows of a smoke run follow each other, in the order of their dependencies.
+fn run_in_turn(plan: &mut Plan) {
     let mut scheduled = BTreeSet::new();
     let mut previous = None;
 
     // This reaches every workflow, because a compiled plan has no cycle.
     while let Some((index, workflow)) = next_ready(&mut plan.workflows, &scheduled) {
-        run_once_after(workflow, previous);
+        run_after(workflow, previous);
         scheduled.insert(index);
         previous = Some(index);
     }
 
-    plan.thresholds.clear();
     plan.run = RunSettings { seed: plan.run.seed, ..RunSettings::default() };
 }
 
@@ -180,13 +185,13 @@ fn next_ready<'w>(
     })
 }
 
-fn run_once_after(workflow: &mut Workflow, previous: Option<WorkflowIndex>) {
-    // A Locust user class is already compiled with one iteration for each of its tasks.
-    if workflow.locust().is_none() {
-        workflow.load = Load::Once { max_duration: DEADLINE_DEFAULT };
+fn run_after(workflow: &mut Workflow, previous: Option<WorkflowIndex>) {
+    // The new order must not turn a workflow that runs once into a setup for those after it.
+    if let Load::Once { max_duration } = workflow.load
+        && !workflow.is_lifecycle()
+    {
+        workflow.load = Load::SharedIterations { vus: 1, total: 1, max_duration };
     }
-    workflow.start_after = Duration::ZERO;
-    workflow.cores = None;
 
     let mut dependencies: BTreeSet<_> = workflow.after.workflows.drain(..).collect();
     dependencies.extend(previous);

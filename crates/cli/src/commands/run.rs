@@ -45,7 +45,8 @@ pub(crate) struct RunArgs {
     pub(crate) sources: Vec<String>,
     #[command(flatten)]
     pub(crate) load: LoadArgs,
-    /// Run each workflow once and show every request, response, check and variable
+    /// Run each workflow once and show every request, response, check and variable. Like --smoke,
+    /// this fails on any error
     #[arg(long, alias = "http-debug", conflicts_with_all = ["on", "against"])]
     pub(crate) debug: bool,
     /// With --debug, show only this step
@@ -67,6 +68,8 @@ pub(crate) struct RunArgs {
 pub(crate) async fn run(mut args: Box<RunArgs>) -> Result<Exit, Failure> {
     // This refuses a comparison only for `--smoke`, which sends too few requests for one.
     refuse_comparison(&args.load, &args.outputs)?;
+    // A debug run is a smoke run that shows its traffic, so both have the same exit code.
+    args.load.smoke |= args.debug;
     args.load.comparison = args.outputs.take_terms(&args.load.against)?;
     // In a local run, a script's VUs get all environment variables, not only those that are named.
     args.load.script.behavior.is_local = args.platform.on.is_none();
@@ -157,7 +160,7 @@ fn check_debug_run(args: &RunArgs, test: &Test, outs: &[Out]) -> Result<(), Fail
 
     if test.script.is_some() {
         say(
-            "hint: this runs each scenario once, without thresholds; `hyperscale k6 run --http-debug` runs the whole test",
+            "hint: this runs each scenario once, without the script's thresholds; `hyperscale k6 run --http-debug` runs the whole test",
         );
     }
     if outs.iter().any(Out::is_saved_file) {

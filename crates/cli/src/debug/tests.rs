@@ -1,5 +1,7 @@
 //! Tests of the plan and the output of a debug run.
 
+use std::time::Duration;
+
 use hyperscale_model::Outcome;
 use hyperscale_plan::{CheckIndex, RequestEntry, StepIndex};
 use hyperscale_yaml::{CompileOptions, compile};
@@ -25,18 +27,16 @@ fn plan() -> Plan {
 }
 
 #[test]
-fn each_workflow_runs_once_and_in_the_order_of_its_dependencies() {
+fn the_workflows_run_in_the_order_of_their_dependencies() {
     let mut plan = plan();
 
-    run_each_once(&mut plan);
+    run_in_turn(&mut plan);
 
-    assert!(plan.workflows.iter().all(|workflow| matches!(workflow.load, Load::Once { .. })));
     let after = |index: usize| {
         let after = plan.workflows[index].after.workflows.iter();
         after.map(|index| plan.workflows[usize::from(index.0)].name.as_str()).collect::<Vec<_>>()
     };
     assert_eq!((after(0), after(1), after(2)), (vec!["login"], vec![], vec!["buy"]));
-    assert!(plan.thresholds.is_empty());
     plan.validate().unwrap();
 }
 

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::{DEADLINE_DEFAULT, Load};
 use hyperscale_runner::exit::Failure;
-use hyperscale_yaml::Compiled;
+use hyperscale_yaml::{Compiled, keep_one_row_per_name};
 
 use crate::flags::load::LoadArgs;
 use crate::flags::outputs::OutputArgs;
@@ -22,17 +23,23 @@ pub(crate) fn refuse_comparison(load: &LoadArgs, outputs: &OutputArgs) -> Result
     Ok(())
 }
 
-/// Makes each workflow run one iteration with one VU, as soon as its dependencies allow.
-pub(super) fn reduce_to_smoke_run(test: &mut Compiled) {
-    for workflow in &mut test.plan.workflows {
+/// Makes each workflow run one iteration with one VU, as soon as its dependencies allow. If its steps
+/// take their names from data, as in a list of URLs, it runs one iteration for each name.
+pub(crate) fn reduce_to_smoke_run(test: &mut Compiled) -> Result<(), Failure> {
+    let iterations = keep_one_row_per_name(test)
+        .map_err(|error| Failure::internal("cannot read the rows of the test", &error))?;
+
+    for (index, workflow) in (0..).map(WorkflowIndex).zip(&mut test.plan.workflows) {
         if let Some(recording) = workflow.load.recording() {
             test.blobs.retain(|(hash, _)| *hash != recording.starts);
         }
 
         // A setup already runs once, and a user class has one iteration for each of its tasks.
-        if !matches!(workflow.load, Load::Once { .. }) && workflow.locust().is_none() {
+        let total = iterations.get(&index).copied().unwrap_or(1);
+        let is_reduced = total == 1 && matches!(workflow.load, Load::Once { .. });
+        if !is_reduced && workflow.locust().is_none() {
             workflow.load =
-                Load::SharedIterations { vus: 1, total: 1, max_duration: ITERATION_TIME_MAX };
+                Load::SharedIterations { vus: 1, total, max_duration: ITERATION_TIME_MAX };
         }
         workflow.start_after = Duration::ZERO;
         workflow.cores = None;
@@ -44,4 +51,5 @@ pub(super) fn reduce_to_smoke_run(test: &mut Compiled) {
     run.start_at = None;
     // The deadline may be derived from a load that is shorter than one iteration.
     run.deadline = run.deadline.max(DEADLINE_DEFAULT);
+    Ok(())
 }

@@ -71,7 +71,7 @@ fn compile_build(source: &str, args: &LoadArgs) -> Result<Test, Failure> {
     apply_run_flags(&mut test.compiled, args)?;
 
     if args.smoke {
-        reduce_to_smoke_run(&mut test.compiled);
+        reduce_to_smoke_run(&mut test.compiled)?;
     } else if let Some(warning) = alias_warning(&test, args) {
         test.compiled.warnings.push(warning);
     }

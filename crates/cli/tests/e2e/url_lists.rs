@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use hyperscale_mock_server::{MockServer, Response};
 use hyperscale_testkit::{Recorder, World};
 use serde_json::Value;
 
@@ -41,6 +42,31 @@ fn a_file_of_urls_runs_in_order_and_its_import_does_the_same() {
             requests_by_step(&world),
             steps.map(|(name, count)| (name.to_owned(), count)).into()
         );
+    }
+}
+
+#[test]
+fn a_trial_run_sends_the_first_url_of_each_group() {
+    let world = World::new();
+    let target = MockServer::http(|request| match request.target.as_str() {
+        "/pay" => Response::status("500 Broken"),
+        _ => Response::ok(),
+    });
+    let paths = ["/items/1", "/items/2", "/pay", "/items/3", "/cart"];
+    world.write("urls.txt", paths.map(|path| format!("{}{path}\n", target.url())).concat());
+
+    for command in [
+        "run urls.txt --smoke",
+        "run urls.txt --debug",
+        "import urls.txt -o test.yaml --verify",
+        "run test.yaml --smoke",
+    ] {
+        let earlier = target.requests().len();
+
+        world.run(command.split(' ')).expect(99);
+
+        let sent = Vec::from_iter(target.requests().iter().map(|request| request.target.clone()));
+        assert_eq!(sent[earlier..], ["/items/1", "/pay", "/cart"], "{command}");
     }
 }
 

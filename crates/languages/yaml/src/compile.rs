@@ -94,6 +94,7 @@ use adjustments::TreeEdits;
 pub use adjustments::{Adjustments, compile_adjusted};
 pub use bandwidth::script_bandwidth_warnings;
 pub use condition::{ThresholdError, built_in_threshold};
+pub use data::keep_one_row_per_name;
 pub use file_role::{FileRole, file_role};
 use hyperscale_expr::{Budget, WorkflowNames};
 use hyperscale_model::BlobHash;

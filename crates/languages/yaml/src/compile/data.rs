@@ -5,6 +5,7 @@
 
 mod json;
 mod lines;
+mod one_row_per_name;
 mod order;
 mod rendering;
 mod table;
@@ -19,6 +20,7 @@ use hyperscale_plan::expr::functions::Ty;
 use hyperscale_plan::limits::{COLUMNS_MAX, DATA_BYTES_MAX, SOURCES_MAX};
 use hyperscale_plan::{DataSource, OnEnd, Per, Pick};
 
+pub use self::one_row_per_name::keep_one_row_per_name;
 use super::Compiler;
 use super::fields::{Fields, items};
 use crate::consts::Consts;

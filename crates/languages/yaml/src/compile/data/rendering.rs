@@ -37,7 +37,7 @@ impl Compiler<'_> {
         let rows = RowIndex::new(source, blob)?;
         for position in 0..rows.count() {
             let row = rows.row(source, blob, position)?;
-            let mut scope = RowScope { source: index, row, random: None };
+            let mut scope = RowScope::new(index, row);
             let mut text = String::new();
             let result = match template.render(&mut scope, &mut text) {
                 Err(EvalError(cause)) if cause == OTHER_VARIABLE => return Err(unpredictable),
@@ -59,11 +59,17 @@ impl Compiler<'_> {
 const OTHER_VARIABLE: &str = "another variable";
 
 /// A scope that has only a row.
-struct RowScope {
+pub(super) struct RowScope {
     source: DataIndex,
     row: Value,
     /// Set once an expression has asked for a random number.
     random: Option<SplitMix>,
+}
+
+impl RowScope {
+    pub(super) const fn new(source: DataIndex, row: Value) -> Self {
+        Self { source, row, random: None }
+    }
 }
 
 impl Scope for RowScope {
@@ -80,7 +86,7 @@ impl Scope for RowScope {
 }
 
 /// Returns the first data source that an expression reads.
-fn source_of(expr: &Expr) -> Option<DataIndex> {
+pub(super) fn source_of(expr: &Expr) -> Option<DataIndex> {
     match expr {
         Expr::Var(Var::Row(source)) => Some(*source),
         _ => expr.children().into_iter().find_map(source_of),
