@@ -7,7 +7,7 @@ use std::time::Duration;
 use hyperscale_metrics::{
     Aggregate, Comparison, Filter, MetricKind, Threshold, Unit, series_of_script,
 };
-use hyperscale_plan::Metric;
+use hyperscale_plan::{Metric, SCRIPT_ERRORS};
 use hyperscale_script::Kind;
 use serde_json::Value;
 
@@ -80,6 +80,8 @@ pub enum InvalidThreshold {
     Syntax { metric: String, text: String },
     #[error("invalid threshold expression {text:?} for {metric}: it has no such value")]
     Aggregation { metric: String, text: String },
+    #[error("threshold on {metric}: `abortOnFail` must be true or false, not {value}")]
+    Abort { metric: String, value: Value },
     #[error(transparent)]
     Delay(#[from] InvalidDuration),
 }
@@ -179,7 +181,7 @@ struct MetricType {
 
 /// Looks up a metric or submetric among k6's metrics, and then among those of the script.
 fn metric_type(metric: &str, custom: &[CustomMetric]) -> Result<MetricType, InvalidThreshold> {
-    // No sample would match malformed tags, and a threshold without samples passes.
+    // No sample would match malformed tags.
     let is_pair = |tag: &str| tag.contains(':') || tag.trim().is_empty();
     if metric.contains('{') && !tags_of(metric).is_some_and(|tags| tags.split(',').all(is_pair)) {
         return Err(InvalidThreshold::Tags { metric: metric.to_owned() });
@@ -191,6 +193,10 @@ fn metric_type(metric: &str, custom: &[CustomMetric]) -> Result<MetricType, Inva
     }
 
     let Some(declared) = custom.iter().find(|declared| declared.name == base) else {
+        // k6 has no such metric. A threshold on it replaces the default limit on exceptions.
+        if base == SCRIPT_ERRORS {
+            return Ok(MetricType { kind: MetricKind::Counter, is_time: false });
+        }
         return Err(InvalidThreshold::UnknownMetric { metric: metric.to_owned() });
     };
     let kind = match declared.kind {
@@ -227,6 +233,16 @@ fn parse_threshold(
             text: text.to_owned(),
         });
     };
+    let abort = match &condition["abortOnFail"] {
+        Value::Null => false,
+        Value::Bool(abort) => *abort,
+        other => {
+            return Err(InvalidThreshold::Abort {
+                metric: metric.to_owned(),
+                value: other.clone(),
+            });
+        }
+    };
     let abort_delay = match &condition["delayAbortEval"] {
         Value::Null => Duration::ZERO,
         delay => parse_duration(delay)?,
@@ -246,7 +262,7 @@ fn parse_threshold(
         unit: aggregate.unit(kind, &unit),
         // The series of a submetric has only the matching samples, so it needs no filter.
         filter: Filter::default(),
-        abort: condition["abortOnFail"] == true,
+        abort,
         after: abort_delay,
         // The threshold covers the whole test, and need not fail for a while before it aborts.
         during: None,

@@ -42,7 +42,7 @@ impl<'n> Compiler<'n> {
             return plan;
         }
 
-        plan.name = self.test_name(root, environment);
+        plan.name = self.test_name(root, environment.as_ref());
         plan.description = self.read(file.get("description"), Consts::text);
         plan.labels = self.labels(file);
 
@@ -86,6 +86,9 @@ impl<'n> Compiler<'n> {
         plan.policies.ends_with_rows = ends_with_rows(file, &plan);
         mark_preparation(&mut plan);
         plan.thresholds = self.thresholds(file, &plan);
+        if let Some(environment) = &environment {
+            environment.thresholds.remove_replaced(file, &mut plan.thresholds);
+        }
         self.check_metric_names(file, &plan);
 
         if !self.collector.has_errors() {
@@ -118,7 +121,7 @@ impl<'n> Compiler<'n> {
         validator.check_section(root, &TEST, first_byte(root));
     }
 
-    fn test_name(&mut self, root: &Node, environment: Option<ChosenEnvironment>) -> String {
+    fn test_name(&mut self, root: &Node, environment: Option<&ChosenEnvironment>) -> String {
         let node = Fields::of(root).get("name");
         let mut name = self.read(node, Consts::text).unwrap_or_else(|| self.default_test_name());
 
