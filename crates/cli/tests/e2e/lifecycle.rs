@@ -42,7 +42,7 @@ fn a_failed_setup_skips_the_load_and_is_undone_even_with_debug() {
 
     let run = world.run(["run", "test.yaml", "--debug", "--set", "setup.2.assert=tenant < 0"]);
 
-    assert!(!run.status.success() && run.stderr.contains("`setup` failed"), "{run}");
+    run.expect(108);
     assert_eq!(target.paths(), ["/create", "/remove/7"]);
 }
 

@@ -233,6 +233,19 @@ fn preparation_stays_out_of_the_totals_and_of_unfiltered_thresholds() {
 }
 
 #[test]
+fn a_failed_preparation_does_not_pass_even_in_a_smoke_run() {
+    let healthy = yaml("{ vus: 1, iterations: 2 }", "get: /", "failed < 1%");
+
+    for preparation in ["teardown: [get: /broken]", "    each_vu: { teardown: [get: /broken] }"] {
+        for command in [&["run"][..], &["run", "--smoke"], &["run", "--debug"]] {
+            let (ended, _) = run(command, "test.yaml", &format!("{healthy}{preparation}\n"));
+
+            ended.expect(99);
+        }
+    }
+}
+
+#[test]
 fn rows_that_run_out_are_missing_load_unless_the_test_ends_with_them() {
     let test = |on_end: &str| {
         yaml("{ vus: 1, iterations: 10 }", "get: '/${users.id}'", "failed < 1%")
