@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use serde_json::Value;
 
 use crate::Effort;
-use crate::process::{Core, CpuTime, Target, hyperscale, is_installed, run, run_with_warnings};
+use crate::process::{Core, CpuTime, Target, hyperscale, is_installed, run};
 
 /// Number of connections, the same for every tool.
 const CONNECTIONS: u32 = 64;
@@ -193,11 +193,8 @@ fn samples(target: &Target, effort: Effort) -> anyhow::Result<()> {
         for ((_, out), costs) in outs.iter().zip(&mut costs) {
             let mut command = Tool::Hyperscale.command(&url, seconds, &json)?;
             command.args(out.map(|out| format!("--out={out}")));
-            let (text, warnings, used) = run_with_warnings(&mut command, Core::Last)?;
-            // Samples that were never written make the output look cheap.
-            for loss in warnings.lines().filter(|line| line.contains(" lacks ")) {
-                println!("# {loss}");
-            }
+            // Lost samples would make an output look cheap, so the command fails for them.
+            let (text, used) = run(&mut command, Core::Last)?;
             costs.push(Cost::new(used, Tool::Hyperscale.requests(&text, &json)?));
         }
     }

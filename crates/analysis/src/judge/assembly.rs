@@ -73,8 +73,8 @@ impl FinishedRun<'_> {
 
         let totals = to_dense(&metrics.totals);
         let mut shown = Cow::Borrowed(&totals);
-        if self.plan.names().has_preparation() {
-            clock.lifecycle.remove_iterations(self.plan, None, shown.to_mut());
+        if !clock.lifecycle.is_empty() && clock.separates_lifecycle() {
+            clock.lifecycle.remove_preparation(self.plan, shown.to_mut());
         }
         let measured = MeasuredJob {
             job: record.job,

@@ -13,7 +13,7 @@ use super::facts::Facts;
 pub struct Lifecycle {
     workflows: BTreeSet<WorkflowIndex>,
     /// Their completed iterations in each part. Metrics count those only for the whole part.
-    iterations: BTreeMap<PartIndex, u64>,
+    iterations: BTreeMap<(PartIndex, WorkflowIndex), u64>,
 }
 
 impl Lifecycle {
@@ -27,10 +27,11 @@ impl Lifecycle {
     pub(super) fn of(facts: &Facts<'_>) -> Self {
         let mut lifecycle = Self::of_plan(facts.plan);
         for part in facts.parts {
-            let runs = lifecycle.workflows.iter().map(|workflow| (part.index, *workflow));
-            let attempts = runs.flat_map(|run| facts.attempts_of(run));
-            let iterations = attempts.map(|(_, progress)| progress.iterations).sum();
-            lifecycle.iterations.insert(part.index, iterations);
+            for run in lifecycle.workflows.iter().map(|workflow| (part.index, *workflow)) {
+                let iterations =
+                    facts.attempts_of(run).map(|(_, progress)| progress.iterations).sum();
+                lifecycle.iterations.insert(run, iterations);
+            }
         }
         lifecycle
     }
@@ -71,21 +72,23 @@ impl Lifecycle {
         stats: &mut Stats<H>,
     ) {
         self.remove_from(plan, stats);
-        self.remove_iterations(plan, part, stats);
+        let own =
+            self.iterations.iter().filter(|((index, _), _)| part.is_none_or(|part| part == *index));
+        stats.iterations = stats.iterations.saturating_sub(own.map(|(_, count)| count).sum());
     }
 
-    /// Removes the count and the durations of their iterations from the totals of one part, or of all.
-    pub fn remove_iterations<H>(&self, plan: &Plan, part: Option<PartIndex>, stats: &mut Stats<H>) {
-        let workflows = self.workflows.iter().filter_map(|index| plan.workflow(*index));
-        let names: Vec<Option<&str>> =
-            workflows.map(|workflow| Some(workflow.name.as_str())).collect();
-        stats.series.retain(|(key, _)| {
-            key.metric != FlowMetric::IterationDuration.name()
-                || !names.contains(&key.tags.get("workflow"))
-        });
-
-        let own =
-            self.iterations.iter().filter(|(index, _)| part.is_none_or(|part| part == **index));
-        stats.iterations = stats.iterations.saturating_sub(own.map(|(_, count)| count).sum());
+    /// Removes the iterations of a test file's `setup` and `teardown` from the totals of all parts.
+    pub fn remove_preparation<H>(&self, plan: &Plan, stats: &mut Stats<H>) {
+        for ((_, index), iterations) in &self.iterations {
+            let Some(workflow) = plan.workflow(*index).filter(|workflow| workflow.is_lifecycle())
+            else {
+                continue;
+            };
+            stats.iterations = stats.iterations.saturating_sub(*iterations);
+            stats.series.retain(|(key, _)| {
+                key.metric != FlowMetric::IterationDuration.name()
+                    || key.tags.get("workflow") != Some(&workflow.name)
+            });
+        }
     }
 }

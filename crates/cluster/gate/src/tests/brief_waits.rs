@@ -43,13 +43,13 @@ fn brief_waits_beyond_the_limit_of_missing_load_make_a_test_inconclusive() {
 
 #[test]
 fn brief_and_long_waits_add_up() {
-    assert_eq!(run_with_waits(10, 0, 6).verdict, Verdict::Passed);
-    assert_eq!(run_with_waits(10, 6, 6).verdict, Verdict::Inconclusive);
+    assert_eq!(run_with_waits(200, 0, 6).verdict, Verdict::Passed);
+    assert_eq!(run_with_waits(200, 6, 6).verdict, Verdict::Inconclusive);
 }
 
 #[test]
 fn brief_waits_within_the_limit_leave_a_result_complete() {
-    let summary = run_with_waits(20, 8, 0);
+    let summary = run_with_waits(200, 8, 0);
 
     assert_eq!(summary.verdict, Verdict::Passed);
     assert!(!summary.partial, "{:?}", summary.gaps);
