@@ -15,7 +15,8 @@ use hyperscale_metrics::{
 };
 use hyperscale_plan::Plan;
 use hyperscale_results::{
-    counts_as_missing, is_lower_bound, is_response_time, is_standard_metric, metric_source,
+    counts_as_missing, is_about_failures, is_lower_bound, is_response_time, is_standard_metric,
+    metric_source,
 };
 
 use crate::verdict::assessment::{Assessment, Doubt};
@@ -326,6 +327,9 @@ impl Evaluation<'_> {
 
         Some(match metric_source(self.threshold) {
             Some(_built_in) => Doubt::Unanswered(unknown),
+            None if is_response_time(self.threshold) || is_about_failures(self.threshold) => {
+                Doubt::Unanswered(unknown)
+            }
             None if samples.is_of_protocol => Doubt::Unmeasured(unknown),
             None => Doubt::Unfinished(unknown),
         })

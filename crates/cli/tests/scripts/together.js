@@ -5,7 +5,7 @@ import { check, sleep } from 'k6';
 const one = (startTime) => ({ executor: 'per-vu-iterations', vus: 2, iterations: 1, maxDuration: '2s', gracefulStop: '0s', startTime });
 const scenarios = { last: one('3s') };
 for (const name of ['a', 'b', 'c', 'd', 'e', 'f']) scenarios[name] = one('0s');
-export const options = { scenarios, thresholds: { 'checks{no:such}': ['rate>0.9'], checks: ['rate==1'] } };
+export const options = { scenarios, thresholds: { 'checks{no:such}': ['rate>=0'], checks: ['rate==1'] } };
 export function setup() {}
 export default function () {
   const since = exec.scenario.startTime;

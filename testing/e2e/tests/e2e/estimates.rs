@@ -57,7 +57,7 @@ thresholds: [ failed < 5%, latency.p95 < 500ms ]
 }
 
 #[test]
-fn the_k6_command_warns_of_a_slow_period_and_exits_as_k6_does() {
+fn a_slow_period_does_not_pass_under_the_k6_command_either() {
     let world = World::new();
     let server = server(|_, now| (if now < 3.0 { FAST } else { 0.9 }, false));
     let script = "
@@ -70,7 +70,7 @@ export default () => http.get('TARGET/');
 
     let ended = world.run(["k6", "run", "--vus", "3", "--duration", "6s", "test.js"]);
 
-    ended.expect(0);
+    ended.expect(INCONCLUSIVE);
     assert!(ended.stderr.contains("of their requests exceed 500 ms"), "{ended}");
 }
 
@@ -121,7 +121,7 @@ import { sleep } from 'k6';
 const load = { executor: 'constant-vus', vus: 3, duration: '6s', gracefulStop: '0s' };
 export const options = {
   scenarios: { pages: { ...load, exec: 'pages' }, polls: { ...load, exec: 'polls' } },
-  thresholds: { http_req_failed: ['rate<0.01'], 'http_req_duration{scenario:pages}': ['p(95)<2000'] },
+  thresholds: { 'http_req_failed{scenario:pages}': ['rate<0.01'], 'http_req_duration{scenario:pages}': ['p(95)<2000'] },
 };
 export function pages() { http.get('TARGET/page'); sleep(0.3); }
 export function polls() { http.get('TARGET/poll/' + __ITER, { tags: { name: 'poll' } }); }

@@ -184,12 +184,13 @@ fn thresholds_select_names_and_an_exception_fails_the_test() {
     let target = world.target();
     let (url, line) = (target.url(""), "run FILE -n 4 -u 1 --threshold");
     write(&world, &task("self.client.get('/'); self.client.get('/status/500', name='pay')"));
-    run(&world, &format!("{line} failed{{name=/}}<1%"), &url).0.expect(0);
+    let allowing = format!("{line} failed{{name=/}}<1% --threshold failed{{name=pay}}<=100%");
+    run(&world, &allowing, &url).0.expect(0);
     run(&world, &format!("{line} failed{{name=pay}}<99%"), &url).0.expect(99);
     // A misspelled name must not pass.
     let (ended, summary) = run(&world, &format!("{line} failed.count{{name=pya}}==0"), &url);
     assert!(!ended.status.success());
-    assert_eq!(summary["thresholds"][1]["is_implicit"], true, "{ended}");
+    assert_eq!(summary["objections"][0]["kind"], "unknown_request_name", "{ended}");
 
     let unknown_class = start(&world, "run FILE --workflow nobody", &url);
     unknown_class.end(WITHIN).refuses(104, &["no user class `nobody`; use one of: "]);

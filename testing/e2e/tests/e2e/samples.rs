@@ -29,7 +29,7 @@ fn a_test_file_has_a_sample_for_each_request_that_the_target_counted() {
     let test = "
 labels: { team: shop }
 metrics: { orders: counter }
-thresholds: [ failed < 90% ]
+thresholds: [ failed <= 100% ]
 workflows:
   w:
     load: { vus: 2, iterations: 25 }

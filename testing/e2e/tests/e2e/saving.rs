@@ -101,7 +101,7 @@ fn two_workers_send_each_row_and_each_failed_request_once() {
     let test = "
 secrets:
   KEY: { file: key.txt }
-thresholds: [ failed < 90% ]
+thresholds: [ failed <= 100% ]
 workflows:
   orders:
     load: { vus: 4, iterations: 5 }

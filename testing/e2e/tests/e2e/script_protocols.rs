@@ -15,8 +15,9 @@ fn script(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/cli/tests/scripts/sockets").join(name)
 }
 
-/// What a script logs between `@@`.
+/// What a script logs between `@@`. The scripts provoke errors, so they run by the rules of k6.
 fn logged(mut command: Command, variables: &[&str], script: &Path) -> Vec<String> {
+    command.args((command.get_program() != "k6").then_some("k6"));
     command.args(["run", "--quiet"]).args(variables.iter().flat_map(|it| ["-e", it])).arg(script);
     let ended = Process::start(&mut command).end(WITHIN);
     ended.expect(0);

@@ -209,6 +209,13 @@ fn check_scripts(check: impl Fn(&World, &Path) -> Option<String> + Sync) {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
+/// Whether a script provokes errors, which fail it under the default limits of `hyperscale run`.
+fn provokes_errors(script: &Path) -> bool {
+    let names = "async-arguments dns errors exceptions fail habits jslib-http jslib-testing promises \
+        rejection throws-option values";
+    names.split(' ').any(|name| script.file_stem().unwrap() == name)
+}
+
 #[test]
 fn scripts_end_with_their_exit_codes() {
     check_scripts(|world, script| {
@@ -217,6 +224,7 @@ fn scripts_end_with_their_exit_codes() {
             "setup-late.js" => 100,
             "teardown-throws.js" | "setup-throws.js" => 107,
             "broken.js" => 99,
+            _ if provokes_errors(script) => 99,
             _ => 0,
         };
         let (own, ended) = run(world, script, false);
@@ -231,7 +239,10 @@ fn scripts_do_here_what_they_do_in_k6() {
         if is_beyond_k6(script) {
             return None;
         }
-        let (own, theirs) = (run(world, script, false).0, run(world, script, true).0);
+        let (own, mut theirs) = (run(world, script, false).0, run(world, script, true).0);
+        if provokes_errors(script) && theirs.exit == Some(0) {
+            theirs.exit = Some(99);
+        }
         (own != theirs).then(|| differences(&own, &theirs))
     });
 }
@@ -275,6 +286,8 @@ fn pass_socket_scripts(program: &str) {
             .join("../../crates/cli/tests/scripts/sockets")
             .join(name);
         let mut command = world.of(program);
+        // The scripts provoke errors, so they run by the rules of k6.
+        command.args((program != "k6").then_some("k6"));
         command.args(["run", "-e", &target]).arg(&script);
         Process::start(&mut command).end(WITHIN).expect(0);
     }
@@ -299,7 +312,7 @@ fn examples_pass_against_the_target_that_they_name() {
     let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/k6");
     for name in ["shop.js", "typed.ts"] {
         let mut command = world.command();
-        command.args(["run", "-i", "4", "-e", &target]).arg(examples.join(name));
+        command.args(["run", "--smoke", "-e", &target]).arg(examples.join(name));
         Process::start(&mut command).end(WITHIN).expect(0);
     }
 }
@@ -428,14 +441,14 @@ export function good() {
 }
 ";
     let hoard = "const all = []; while (true) all.push('x'.repeat(1e6) + all.length)";
-    // An iteration that reaches a limit of Hyperscale makes the test inconclusive, but an ordinary
-    // exception does not.
+    // An iteration that reaches a limit of Hyperscale makes the test inconclusive, and an ordinary
+    // exception fails it.
     let rows = [
         ("loop", "while (true) {}", "without a pause", 115),
         ("catch", "while (true) { try { while (true) {} } catch {} }", "without a pause", 115),
-        ("recursion", "const f = () => f() + 1; f()", "RangeError", 0),
+        ("recursion", "const f = () => f() + 1; f()", "RangeError", 99),
         ("memory", hoard, "out of memory", 115),
-        ("throw", "throw null", "null", 0),
+        ("throw", "throw null", "null", 99),
         ("regex", "/(a+)+$/.test('a'.repeat(40) + 'b')", "without a pause", 115),
     ];
 
@@ -572,7 +585,7 @@ fn iterations_of(scenario: &str, pause: &str) -> Vec<Vec<usize>> {
         server.url
     );
     world.write("test.js", script);
-    world.run(["run", "test.js", "--quiet", "--cores", "2"]).expect(0);
+    world.run(["run", "test.js", "--quiet", "--cores", "2", "--max-missing", "100%"]).expect(0);
     let numbers = |line: &String| line.split(['/', ' ']).filter_map(|n| n.parse().ok()).collect();
     let mut all: Vec<Vec<usize>> = server.sorted().iter().map(numbers).collect();
     all.sort();

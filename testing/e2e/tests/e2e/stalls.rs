@@ -79,19 +79,23 @@ export default () => http.get('TARGET/');
     assert_eq!(accounts.len(), 4);
     for account in accounts {
         let planned = account["planned"].as_f64().unwrap();
-        let cause = if account["workflow"] == "counted" { "max_duration" } else { "stalled" };
+        let cause = match account["workflow"].as_str().unwrap() {
+            "counted" => "max_duration",
+            "few_vus" => "no_free_vu",
+            _ => "stalled",
+        };
         assert!(missing(account, cause) > planned / 3.0, "{account}");
         assert!(account["stalls"].is_array(), "{account}");
     }
 }
 
 #[test]
-fn the_k6_command_warns_of_a_stall_and_exits_as_k6_does() {
+fn a_stall_does_not_pass_under_the_k6_command() {
     stall_under_the_k6_command("--duration=6s");
 }
 
 #[test]
-fn a_stall_that_only_postpones_iterations_keeps_the_exit_code_of_k6() {
+fn a_stall_that_only_postpones_iterations_does_not_pass_under_the_k6_command() {
     stall_under_the_k6_command("--iterations=150");
 }
 
@@ -108,7 +112,7 @@ export default () => http.get('TARGET/');
 
     let ended = world.run(["k6", "run", "--vus", "2", length, "test.js"]);
 
-    ended.expect(0);
+    ended.expect(INCONCLUSIVE);
     assert!(ended.stderr.contains("the target stopped responding"), "{ended}");
 }
 
@@ -209,7 +213,7 @@ workflows:
 thresholds: [ failed < 50% ]
 ";
 
-    let summary = run(&World::new(), "test.yaml", test, &server, INCONCLUSIVE);
+    let summary = run(&World::new(), "test.yaml", test, &server, FAILED);
 
     for account in summary["account"].as_array().unwrap() {
         let planned = account["planned"].as_f64().unwrap();
@@ -226,7 +230,7 @@ fn rows_may_run_out_at_the_peak_but_not_before_it() {
     let test = "
 target: TARGET
 data:
-  rows: { csv: rows.csv, pick: unique }
+  rows: { csv: rows.csv, pick: unique, on_end: stop }
 workflows:
   main:
     load: LOAD

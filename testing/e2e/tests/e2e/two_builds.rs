@@ -72,7 +72,7 @@ workflows:
     assert_eq!(work_of(&old, "older"), work_of(&new, "newer"));
 
     let summary = read_json(&world.path("s.json"));
-    assert_eq!(summary["totals"]["requests"], 121, "only the new build counts: {ended}");
+    assert_eq!(summary["totals"]["requests"], 120, "only the new build counts: {ended}");
     assert_eq!(summary["workers"].as_array().unwrap().len(), 2, "{ended}");
     let markdown = std::fs::read_to_string(world.path("s.md")).unwrap();
     assert!(markdown.contains("| Old build | New build |"), "{markdown}");

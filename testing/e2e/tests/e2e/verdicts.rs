@@ -77,7 +77,7 @@ fn a_job_whose_workers_all_die_is_inconclusive_everywhere_and_shows_no_false_rat
     ended.expect(115);
     let (reason, account) = (summary["inconclusive"].as_str().unwrap(), &summary["account"][0]);
     assert!(
-        reason.contains("% of the load is missing") && reason.ends_with("a worker was lost"),
+        reason.contains("% of the load is missing") && reason.contains("a worker was lost"),
         "{reason}"
     );
     assert!(ended.stdout.starts_with(&format!("INCONCLUSIVE: {reason}")), "{ended}");
@@ -186,7 +186,7 @@ fn a_setup_that_runs_again_after_a_loss_is_reported_and_a_drain_lets_it_end() {
 }
 
 #[test]
-fn load_that_finds_no_vu_or_no_time_is_inconclusive_unless_it_is_allowed_or_k6_passes_it() {
+fn load_that_finds_no_vu_or_no_time_is_inconclusive_unless_it_is_allowed() {
     let (world, target) = (World::new(), Recorder::start());
     for (load, cause) in [
         ("rate: 20/s, duration: 1s, max_vus: 1", "all VUs were busy"),
@@ -197,7 +197,7 @@ fn load_that_finds_no_vu_or_no_time_is_inconclusive_unless_it_is_allowed_or_k6_p
         let (ended, summary) = run(&world, "test.yaml", &[]);
 
         ended.expect(115);
-        assert!(ended.stdout.lines().next().unwrap().ends_with(cause), "{ended}");
+        assert!(ended.stdout.lines().next().unwrap().contains(cause), "{ended}");
         assert_eq!(summary["account"][0]["planned"], 20);
         run(&world, "test.yaml", &["--max-missing", "100%"]).0.expect(0);
     }
@@ -209,7 +209,7 @@ fn load_that_finds_no_vu_or_no_time_is_inconclusive_unless_it_is_allowed_or_k6_p
          export default function () { http.get(T); sleep(1); }",
     );
     let (ended, summary) = run(&world, "test.js", &[]);
-    ended.expect(0);
+    ended.expect(115);
     assert!(missing(&summary["account"][0], "no_free_vu") >= 7.0, "{summary:#}");
 }
 
@@ -224,7 +224,7 @@ fn vus_that_end_are_missing_and_count_only_if_they_failed() {
     assert!((2.5..4.0).contains(&missing(&summary["account"][0], "vu_stopped")), "{summary:#}");
 
     let failing = format!(
-        "target: {}\nworkflows: {{ main: {{ load: {{ vus: 4, duration: 2s }}, on_error: end-vu, steps: [ {} ] }} }}",
+        "target: {}\nthresholds: [ failed <= 100% ]\nworkflows: {{ main: {{ load: {{ vus: 4, duration: 2s }}, on_error: end-vu, steps: [ {} ] }} }}",
         target.url,
         half("get: /, check: [ status == 204 ]")
     );

@@ -14,7 +14,13 @@ pub fn is_whole(world: &World, counted: u64) {
     sums_up(&summary);
     assert_eq!(summary["status"], "completed", "{summary:#}");
     assert_eq!(summary["partial"], false, "{summary:#}");
-    assert_eq!(summary["totals"]["requests"].as_u64(), Some(counted), "{summary:#}");
+    assert_eq!(with_preparation(&summary, "requests"), counted, "{summary:#}");
+}
+
+/// A count of the totals, together with that of the preparation.
+#[track_caller]
+pub fn with_preparation(summary: &Value, name: &str) -> u64 {
+    summary["totals"][name].as_u64().unwrap() + summary["preparation"][name].as_u64().unwrap_or(0)
 }
 
 #[track_caller]
@@ -34,13 +40,13 @@ pub fn sums_up(summary: &Value) {
     if let Some(workers) = summary["workers"].as_array() {
         for name in ["requests", "failed", "unsent"] {
             let of_workers: u64 = workers.iter().map(|row| row[name].as_u64().unwrap()).sum();
-            assert_eq!(of_workers, totals[name].as_u64().unwrap(), "{name} of all workers");
+            assert_eq!(of_workers, with_preparation(summary, name), "{name} of all workers");
         }
     }
     let steps = summary["steps"].as_array().unwrap();
     for name in ["requests", "bytes_in", "bytes_out", "retries"] {
         let of_steps: u64 = steps.iter().map(|step| step["totals"][name].as_u64().unwrap()).sum();
-        assert_eq!(of_steps, totals[name].as_u64().unwrap(), "{name} of all steps");
+        assert_eq!(of_steps, with_preparation(summary, name), "{name} of all steps");
     }
     for step in steps {
         let own = &step["totals"];

@@ -62,7 +62,7 @@ workflows:
     steps: [ { post: 'http://SERVER/' } ]",
     );
 
-    ended.expect(0);
+    ended.expect(99);
     assert!((2..=10).contains(&server.count("POST")), "{ended}");
 }
 
