@@ -4,6 +4,7 @@
 mod tests;
 
 use hyperscale_model::{Abort, FailureKind, Verdict};
+use hyperscale_plan::LoadKind;
 use hyperscale_results::{
     ClientVerdict, Conclusion, JobResult, Objection, RunStatus, Summary, ToolExit,
 };
@@ -109,8 +110,9 @@ fn as_in_locust(own: Exit, JobResult { plan, summary, .. }: &JobResult, end: Loc
 
     // Stopping early is normal in Locust, but must not hide any other problem.
     let has_thresholds = !plan.thresholds.is_empty();
-    let is_only_stopped = if has_thresholds {
-        matches!(summary.objections[..], [Objection::EndedEarly { .. }])
+    let has_rate = plan.workflows.iter().any(|workflow| workflow.load.kind() == LoadKind::Arrivals);
+    let is_only_stopped = if has_thresholds || has_rate {
+        matches!(summary.objections[..], [] | [Objection::EndedEarly { .. }])
     } else {
         summary.objections.iter().all(Objection::is_about_stop)
     };

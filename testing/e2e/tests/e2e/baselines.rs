@@ -288,7 +288,7 @@ fn the_checks_and_the_iterations_of_a_script_are_compared_and_its_gate_has_the_v
     let (target, (control, _workers)) = (world.target(), world.system(1));
     let script = format!(
         "import http from 'k6/http'; import {{ check }} from 'k6';\n\
-         export const options = {{ vus: 15, iterations: 30 }};\nexport default function () {{\n\
+         export const options = {{ vus: 15, iterations: 30, thresholds: {{ checks: ['rate>=0'] }} }};\nexport default function () {{\n\
          for (let i = 0; i < (__ENV.POLLS || 1); i++) http.get('{}');\n\
          check(1, {{ 'has a body': () => !__ENV.EMPTY }});\n}}",
         target.url("/delay/100")
@@ -305,7 +305,7 @@ fn the_checks_and_the_iterations_of_a_script_are_compared_and_its_gate_has_the_v
         assert!(first_line(&ended).contains(change), "{ended}");
     }
 
-    assert_eq!(outcomes(&world, &gate), ["failed", "failed", "finished"]);
+    assert_eq!(outcomes(&world, &gate), ["failed", "failed", "passed"]);
     hyperscale(&world, &format!("results last {gate}")).expect(99);
 }
 

@@ -319,7 +319,7 @@ fn an_incomplete_response_fails_its_checks_and_enters_all_timings() {
 
 #[needs("python3")]
 #[test]
-fn failures_that_no_threshold_selects_fail_the_test_or_are_in_the_first_line() {
+fn failures_that_no_threshold_selects_fail_the_test() {
     let lab = Lab::new();
     let latency = "thresholds: [ latency.p95 < 5s ]";
     let all = lab.start(
@@ -334,11 +334,13 @@ fn failures_that_no_threshold_selects_fail_the_test_or_are_in_the_first_line() {
     let file = lab.write_whole("workflow", &format!("workflows: {{ {good}, {bad} }}\n{latency}"));
     let workflow = lab.start_file(&file, &[]);
 
-    lab.end(all).ended.expect(99);
-    for run in [most, workflow] {
+    for run in [all, most, workflow] {
         let ended = lab.end(run).ended;
-        ended.expect(0);
-        assert!(ended.stdout.lines().next().unwrap().contains("no threshold covers"), "{ended}");
+        ended.expect(99);
+        assert!(
+            ended.stdout.lines().next().unwrap().contains("add a threshold on `failed`"),
+            "{ended}"
+        );
     }
 }
 
@@ -400,9 +402,9 @@ fn outputs_show_the_values_that_were_judged() {
     );
 
     let unjudged = lab.end(unjudged);
-    unjudged.ended.expect(0);
+    unjudged.ended.expect(99);
     unjudged.expect_total("failed", lab.counted("/a", "affected"));
-    assert!(unjudged.junit.contains("failures=\"0\""), "{}", unjudged.junit);
+    assert!(unjudged.junit.contains("failures=\"1\""), "{}", unjudged.junit);
     let captures = lab.end(captures);
     assert!(
         (0.45..=0.55).contains(&captures.value("failed_iterations < 1%")),
@@ -417,7 +419,7 @@ fn outputs_show_the_values_that_were_judged() {
 
 #[needs("python3")]
 #[test]
-fn scripts_warn_of_what_k6_overlooks() {
+fn scripts_do_not_pass_with_what_k6_overlooks() {
     let lab = Lab::new();
     let throwing = lab.start_script(
         "throwing",
@@ -432,7 +434,7 @@ fn scripts_warn_of_what_k6_overlooks() {
         "http.get(T + '/b?do=hang&from=8');",
     );
 
-    for (run, code, warning) in [(throwing, 0, "no data"), (hanging, 115, "unanswered")] {
+    for (run, code, warning) in [(throwing, 99, "no data"), (hanging, 115, "unanswered")] {
         let report = lab.end(run);
         report.ended.expect(code);
         report.expect_line(&[warning]);

@@ -105,15 +105,15 @@ fn assert_one_process_for_each(target: &Recorder, worker: &Process, parts: &[&st
 }
 
 #[track_caller]
-fn assert_success_with_warning(world: &World, ended: &Ended) {
-    ended.expect(0);
+fn assert_doubt_about_repeated_data(world: &World, ended: &Ended) {
+    ended.expect(115);
     let summary = read_json(&world.path("out.json"));
-    assert!(summary["script_warnings"].to_string().contains("may have repeated data"), "{ended}");
+    assert_eq!(summary["objections"], serde_json::json!([{ "kind": "repeated_data" }]), "{ended}");
 }
 
 #[needs("locust")]
 #[test]
-fn a_busy_survivor_takes_the_index_of_a_killed_worker_and_the_test_succeeds() {
+fn a_busy_survivor_takes_the_index_of_a_killed_worker() {
     let world = World::new().with_python();
     let target = Recorder::start();
     let mut cluster = SmallCluster::start(&world, 2);
@@ -122,7 +122,7 @@ fn a_busy_survivor_takes_the_index_of_a_killed_worker_and_the_test_succeeds() {
     cluster.workers[0].kill();
     let ended = client.end(2 * WITHIN);
 
-    assert_success_with_warning(&world, &ended);
+    assert_doubt_about_repeated_data(&world, &ended);
     assert_one_process_for_each(&target, &cluster.workers[1], &["0-of-2", "1-of-2"]);
     assert!(missing(&read_json(&world.path("out.json"))["account"][0], "worker_lost") > 0.0);
 }
@@ -143,7 +143,7 @@ fn a_worker_with_fewer_cores_takes_all_indexes_of_a_drained_one() {
     large.signal(Signal::TERM);
     let ended = client.end(2 * WITHIN);
 
-    assert_success_with_warning(&world, &ended);
+    assert_doubt_about_repeated_data(&world, &ended);
     assert_one_process_for_each(&target, &cluster.workers[0], &["0-of-2", "1-of-2"]);
 }
 
@@ -184,7 +184,7 @@ fn a_killed_python_process_is_replaced_by_one_with_its_index() {
     world.write(&format!("kill-{}", before["0-of-2"].first().unwrap()), "");
     let ended = client.end(2 * WITHIN);
 
-    assert_success_with_warning(&world, &ended);
+    assert_doubt_about_repeated_data(&world, &ended);
     let after = processes_by_part(&target, "/");
     let counts: Vec<_> = after.iter().map(|(part, ids)| (part.as_str(), ids.len())).collect();
     assert_eq!(counts, [("0-of-2", 2), ("1-of-2", 1)]);
@@ -192,7 +192,7 @@ fn a_killed_python_process_is_replaced_by_one_with_its_index() {
 
 #[test]
 fn a_drain_continues_the_iteration_numbers_under_any_executor() {
-    let world = World::quiet();
+    let world = World::quiet().with_missing_load();
     let target = Recorder::start();
     let mut cluster = SmallCluster::start(&world, 1);
     let job = cluster.submit(&world.write("test.js", SCRIPT.replace("$TARGET", &target.url)));

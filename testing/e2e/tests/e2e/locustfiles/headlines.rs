@@ -6,17 +6,10 @@ use super::*;
 
 #[needs("locust")]
 #[test]
-fn failed_requests_fail_a_file_without_thresholds_unless_it_allows_them() {
+fn failed_requests_fail_a_file_without_thresholds() {
     let world = World::new();
     let target = world.target();
-    for (rest, code, headline) in [
-        ("", 99, "FAILED: 2 of 4 requests failed; to allow"),
-        (
-            "self.environment.process_exit_code = 0",
-            0,
-            "DONE: the test has no thresholds, but 50.0 %",
-        ),
-    ] {
+    for rest in ["", "self.environment.process_exit_code = 0"] {
         write(
             &world,
             &task(&format!("self.client.get('/'); self.client.get('/status/500'); {rest}")),
@@ -24,8 +17,8 @@ fn failed_requests_fail_a_file_without_thresholds_unless_it_allows_them() {
 
         let (ended, _) = run(&world, "run FILE -u 1 -n 2", &target.url(""));
 
-        ended.expect(code);
-        assert!(ended.stdout.contains(headline), "{ended}");
+        ended.expect(99);
+        assert!(ended.stdout.contains("FAILED: 50.0 % of the requests failed"), "{ended}");
     }
 }
 
@@ -82,12 +75,9 @@ fn a_ramp_that_cannot_reach_its_users_is_inconclusive() {
         &target.url,
     );
 
-    ended.expect(0);
+    ended.expect(115);
     assert_eq!(summary["verdict"], "inconclusive", "{ended}");
-    assert!(
-        ended.stderr.contains("as in Locust, but the ramp reaches only 2 of 100 users"),
-        "{ended}"
-    );
+    assert!(ended.stderr.contains("INCONCLUSIVE: the ramp reaches only 2 of 100 users"), "{ended}");
 }
 
 #[needs("locust")]

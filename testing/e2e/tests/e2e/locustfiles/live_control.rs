@@ -155,7 +155,7 @@ fn reset_stats_makes_the_first_ramp_of_a_shape_the_warmup() {
 fn a_forecast_cannot_write_to_an_open_file() {
     let world = World::new();
     let target = Recorder::start();
-    write(&world, &shape_while("self.get_run_time() < 1 or not log.write(b'end')"));
+    write(&world, &shape_while("self.get_run_time() < 3 or not log.write(b'end')"));
 
     let (ended, _) = run(&world, "locust --headless -f FILE --reset-stats", &target.url);
 
