@@ -96,7 +96,8 @@ impl Incident {
                 text.starts_with("Latency rose")
             }
             Self::ColdStart => text.starts_with("The start was slow"),
-            Self::BusyGenerator => text.contains("The load generator was a bottleneck"),
+            // The target is healthy. The generator has its own line in a summary.
+            Self::BusyGenerator => !text.contains("Latency rose"),
             Self::Nothing => true,
         }
     }
@@ -142,13 +143,7 @@ fn simulate(seed: u64, incident: Incident) -> (Truth, String) {
     let log = run(&mut target, &plan, |_| false);
     let summary = report::result(&target, plan, &log, JobId::from_parts(1, 1)).summary;
 
-    let mut sentences = summary.findings;
-    if let Some(reason) = summary.generator.reason {
-        sentences.push(format!("The load generator was a bottleneck: {reason}."));
-    } else if let Some(cause) = summary.generator.own_delays {
-        sentences.push(format!("Latencies include delays of the load generator: {cause}."));
-    }
-    (Truth { target, log, rates, duration }, sentences.join(" "))
+    (Truth { target, log, rates, duration }, summary.findings.join(" "))
 }
 
 #[cfg(test)]

@@ -9,8 +9,10 @@ use super::*;
 use crate::target::{Symptom, Weakness};
 use crate::twins::case::{Case, CaseRun, Fault, Harm, Victim, failed_below, latency_below_limit};
 
+/// A test that allows the load of a failover to be missing.
 fn case(datacenters: usize, workers: u32, load: Load, threshold: Threshold) -> Case {
     let mut case = Case::new(datacenters, workers);
+    case.plan.run.max_missing = Some(0.1);
     case.add_workflow(load, 1, Duration::ZERO);
     case.plan.thresholds.push(threshold);
     case

@@ -2,7 +2,7 @@
 //!
 //! In a random case, a fault that hides a failure also removes more load than `max_missing` allows.
 //! That alone makes the run inconclusive, so the finer rules would go untested. Here, the tests are
-//! long and the faults come late, so that little load is missing in total.
+//! long, the faults come late, and a tenth of the load may be missing.
 
 use std::time::Duration;
 
@@ -95,6 +95,7 @@ fn leave_out_datacenter(random: &mut SplitMix, rate: f64) -> Case {
 /// A case with two workers in each datacenter, and without faults.
 fn case_with(datacenters: usize, load: Load, threshold: Threshold) -> Case {
     let mut case = Case::new(datacenters, 2);
+    case.plan.run.max_missing = Some(0.1);
     case.add_workflow(load, 1, Duration::ZERO);
     case.plan.thresholds.push(threshold);
     case
