@@ -109,6 +109,8 @@ impl EndedRun<'_> {
     fn request_tallies(&self) -> (Vec<Tally>, Vec<Tally>) {
         let mut load = Vec::new();
         let mut preparation = Vec::new();
+        // Steps may share a rate limiter, whose whole allowance the first of them uses.
+        let has_limiter = self.measured.steps_and_parts().any(|(.., step)| is_limited(step));
         for (index, part, step) in self.measured.steps_and_parts() {
             let failed = step.outcomes.failed();
             let total = step.outcomes.ended().saturating_sub(step.superseded).max(failed);
@@ -125,7 +127,8 @@ impl EndedRun<'_> {
                     .iter()
                     .filter(|allowance| allowance.accepts(tally.error_rate()));
                 let accepted = accepting.map(|allowance| allowance.selected_in(index, part)).max();
-                tally.excused = accepted.unwrap_or(0).max(limited_requests(step));
+                tally.excused =
+                    accepted.unwrap_or(0).max(if has_limiter { refused_requests(step) } else { 0 });
             }
 
             if self.is_load(index) {
@@ -361,9 +364,9 @@ impl EndedRun<'_> {
     }
 }
 
-/// The requests of a step that a rate limiter has refused while it let others through.
-fn limited_requests(step: &StepStats<SparseHistogram>) -> u64 {
-    if step.outcomes[Outcome::Ok] > 0 { refused_requests(step) } else { 0 }
+/// Whether a rate limiter has refused some requests of a step, and has let others through.
+fn is_limited(step: &StepStats<SparseHistogram>) -> bool {
+    step.outcomes[Outcome::Ok] > 0 && refused_requests(step) > 0
 }
 
 /// The sum of a counter, or the true values of a rate.

@@ -78,7 +78,11 @@ fn check_outage(
     let recovery = end.at_ms.map(|at_ms| evidence.log_time(at_ms));
     let outage = Span::new(start, recovery.unwrap_or(evidence.case.test.main().load.duration()));
 
-    let is_true = !has_success_in(outage.widened(-TIME_TOLERANCE))
+    // An outage is dated by the starts of its requests, so an earlier one may still succeed in it.
+    let core = outage.widened(-TIME_TOLERANCE);
+    let is_true = !attempts
+        .iter()
+        .any(|it| it.is_success() && core.contains(it.arrival) && core.contains(it.end))
         && attempts.iter().any(|it| !it.is_success() || it.seconds() > outage.length() / 2.0)
         && recovery.is_none_or(|at| has_success_in(Span::at(at).widened(TIME_TOLERANCE)));
     review.expect(OUTAGE, is_true, || format!("{step:?} from {outage}"));

@@ -19,7 +19,7 @@ pub fn is_whole(world: &World, counted: u64) {
 
 /// A count of the totals, together with that of the preparation.
 #[track_caller]
-pub fn with_preparation(summary: &Value, name: &str) -> u64 {
+fn with_preparation(summary: &Value, name: &str) -> u64 {
     summary["totals"][name].as_u64().unwrap() + summary["preparation"][name].as_u64().unwrap_or(0)
 }
 
