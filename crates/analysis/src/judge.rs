@@ -20,6 +20,7 @@ use crate::thresholds::periods::KeptPeriods;
 use crate::thresholds::{Evaluator, FinalEvaluation, is_interrupted};
 use crate::timeline::{JobProgress, Timeline};
 use crate::verdict::EndedRun;
+use crate::verdict::expected::ExpectedFailures;
 
 /// Evaluates a run. The result depends on nothing but the record.
 ///
@@ -88,6 +89,7 @@ pub fn judge(record: &RunRecord<'_>) -> JobResult {
             totals: &metrics.totals,
             measured: &measured,
             allowances: &evaluator.allowances(&measured, evaluation),
+            expected: ExpectedFailures::of(&record.plan, &metrics.totals),
             by_due: &by_due,
             load_started_ms: millis(clock.origin()),
         };

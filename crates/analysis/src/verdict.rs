@@ -4,19 +4,22 @@
 //!
 //! 1. Was the work done? `work` looks for missing load, and for a test that sent nothing.
 //! 2. Did it succeed? `success` limits failed requests, checks, and iterations.
-//! 3. Was the application still there at the end? `ending` looks for an outage that lasted.
+//! 3. Was the application still there at the end? `ending` looks for an outage that lasted, and
+//!    `redirects` for another page in its place.
 //! 4. Could what is not known change the answer? `evidence` asks that for each threshold, with the
 //!    help of `load`, `worst_case`, and `estimate`.
 //!
 //! The limits of the second and third question are defaults. An `allowance` is a threshold that
-//! replaces one.
+//! replaces one, and `expected` has the failures that the checks of a script name.
 
 pub(crate) mod allowance;
 pub(crate) mod assessment;
 mod ending;
 pub(crate) mod estimate;
 pub(crate) mod evidence;
+pub(crate) mod expected;
 pub(crate) mod load;
+mod redirects;
 mod success;
 mod successes_alone;
 #[cfg(test)]
@@ -37,6 +40,7 @@ use hyperscale_results::{
 use hyperscale_wording::objection_text;
 
 use self::allowance::Allowance;
+use self::expected::ExpectedFailures;
 
 /// The verdict, with its reason if it is inconclusive. A failure outweighs any doubt.
 #[must_use]
@@ -85,6 +89,7 @@ pub(crate) struct EndedRun<'a> {
     /// The same without the warm-up.
     pub(crate) measured: &'a Stats<SparseHistogram>,
     pub(crate) allowances: &'a [Allowance<'a>],
+    pub(crate) expected: ExpectedFailures,
     /// The job's series, with each request counted at the time at which it was due.
     pub(crate) by_due: &'a [SeriesPoint],
     /// The job time at which the load started.
@@ -123,6 +128,7 @@ impl EndedRun<'_> {
             objections.extend(
                 self.unanswered_requests()
                     .or_else(|| self.final_silence())
+                    .or_else(|| self.final_redirects())
                     .or_else(|| self.unreached_step()),
             );
         }

@@ -36,8 +36,7 @@ pub fn objection_text(objection: &Objection) -> String {
         }
         Objection::Failures(failures) => failures_text(failures),
         Objection::Outage { step, since_ms, failed, cause } => format!(
-            "all {} requests{} from {} to the end failed{}; to allow that, add the threshold `failed <= 100%` \
-             with `during`",
+            "all {} requests{} from {} to the end failed{}; to allow that, add the threshold `failed <= 100%`",
             count(*failed),
             of(step.as_deref()),
             job_time(*since_ms),
@@ -102,6 +101,10 @@ pub fn objection_text(objection: &Objection) -> String {
                 job_time(*since_ms)
             )
         }
+        Objection::Redirected { since_ms } => format!(
+            "the target has redirected the load to another page from {} to the end; `run.max_missing: 100%` allows that",
+            job_time(*since_ms)
+        ),
         Objection::Threshold { label, reason } => format!("`{label}` is inconclusive: {reason}"),
         Objection::RepeatedData => {
             "a Python process was replaced, and has used its part of the data again; \

@@ -12,10 +12,11 @@ use hyperscale_results::Objection;
 
 use super::EndedRun;
 use super::allowance::refused_requests;
+use super::expected::ExpectedFailures;
 use crate::statistics::chance_of_at_least;
 
 /// Fewer requests are no outage, however healthy the target was before.
-const REQUESTS_MIN: u64 = 3;
+pub(super) const REQUESTS_MIN: u64 = 3;
 /// The earlier error rate must make the last failures less likely than this.
 const CHANCE_MAX: f64 = 0.001;
 
@@ -28,11 +29,11 @@ struct Requests {
 }
 
 impl Requests {
-    fn of(step: &StepStats<SparseHistogram>) -> Self {
-        let refused = refused_requests(step);
+    fn of(step: &StepStats<SparseHistogram>, expected: &ExpectedFailures) -> Self {
+        let harmless = refused_requests(step).max(expected.count_in(step));
         Self {
-            served: step.outcomes[Outcome::Ok] + refused,
-            failed: step.outcomes.failed() - refused,
+            served: step.outcomes[Outcome::Ok] + harmless,
+            failed: step.outcomes.failed() - harmless,
             unanswered: step.unanswered(),
         }
     }
@@ -136,7 +137,7 @@ impl<'a> EndedRun<'a> {
             for (index, part, step) in
                 point.stats.steps_and_parts().filter(|(index, ..)| self.is_load(*index))
             {
-                let requests = Requests::of(step);
+                let requests = Requests::of(step, &self.expected);
                 courses.steps.entry((index, part)).or_default().add_earlier(requests, point.at_ms);
                 all.add(requests);
             }

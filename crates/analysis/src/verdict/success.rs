@@ -112,7 +112,7 @@ impl EndedRun<'_> {
         // Steps may share a rate limiter, whose whole allowance the first of them uses.
         let has_limiter = self.measured.steps_and_parts().any(|(.., step)| is_limited(step));
         for (index, part, step) in self.measured.steps_and_parts() {
-            let failed = step.outcomes.failed();
+            let failed = step.outcomes.failed() - self.expected.count_in(step);
             let total = step.outcomes.ended().saturating_sub(step.superseded).max(failed);
             let mut tally = Tally {
                 name: self.plan.names().step_or_part(index, part),

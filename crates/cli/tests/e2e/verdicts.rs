@@ -7,11 +7,11 @@ use hyperscale_mock_server::{MockServer, Response};
 use hyperscale_testkit::{Ended, World, read_json};
 use serde_json::Value;
 
-/// The requests that `/dying` and `/expiring` serve before their trouble begins.
+/// The requests that `/dying`, `/expiring`, and `/closing` serve before their trouble begins.
 const HEALTHY_REQUESTS: usize = 30;
 
 fn shop() -> MockServer {
-    let counts = [(); 3].map(|()| AtomicUsize::new(0));
+    let counts = [(); 4].map(|()| AtomicUsize::new(0));
     MockServer::http(move |request| {
         let next = |counter: usize| counts[counter].fetch_add(1, Ordering::Relaxed);
         let unavailable = Response::status("503 Service Unavailable");
@@ -22,6 +22,11 @@ fn shop() -> MockServer {
             "/expiring" if next(1) >= HEALTHY_REQUESTS => {
                 Response::status("302 Found").header("location", "/login")
             }
+            "/closing" if next(3) >= HEALTHY_REQUESTS => {
+                Response::status("302 Found").header("location", "/maintenance")
+            }
+            "/private" => Response::status("302 Found").header("location", "/login"),
+            "/absent" => Response::status("404 Not Found"),
             "/shedding" if next(2) % 25 > 0 => unavailable,
             "/shedding" => Response::ok().delay(Duration::from_millis(600)),
             "/slow" => Response::ok().delay(Duration::from_millis(200)),
@@ -56,7 +61,7 @@ fn yaml(load: &str, steps: &str, thresholds: &str) -> String {
 
 fn script(options: &str, body: &str) -> String {
     format!(
-        "import http from 'k6/http'; import {{ check }} from 'k6';
+        "import http from 'k6/http'; import {{ check, sleep }} from 'k6';
          export const options = {{ {options} }};
          export default function () {{ {body} }}"
     )
@@ -120,6 +125,38 @@ fn the_login_page_of_an_expired_session_is_no_success() {
         assert!(summary["errors"][0]["count"].as_u64() >= Some(29), "{summary}");
     }
     run(&["k6", "run"], "test.js", &script).0.expect(0);
+}
+
+#[test]
+fn a_page_that_replaces_the_whole_application_does_not_pass() {
+    let test =
+        |steps| yaml("{ vus: 1, iterations: 60 }", &format!("{steps}, pause: 50ms"), "failed < 1%");
+    let script = script("iterations: 60", "http.get('SHOP/closing'); sleep(0.05);");
+
+    for (name, text) in [("test.yaml", &test("get: /closing")), ("test.js", &script)] {
+        let (_, summary) = verdict_of(name, text, 115);
+
+        assert_eq!(summary["objections"][0]["kind"], "redirected");
+    }
+    verdict_of("test.yaml", &test("get: /closing, get: /"), 0);
+}
+
+#[test]
+fn a_passing_check_of_a_script_accepts_the_failure_that_it_names() {
+    let cases = [
+        ("check(http.get('SHOP/absent'), { 'is 404': (r) => r.status === 404 });", 0),
+        (
+            "check(http.get('SHOP/private'), { 'is sent to login': (r) => r.url.endsWith('login') });",
+            0,
+        ),
+        ("check(http.get('SHOP/absent'), { 'is answered': (r) => r.status > 0 });", 99),
+        ("check(http.get('SHOP/private'), { 'login works': (r) => r.status === 200 });", 99),
+        ("check(http.get('SHOP/absent'), { 'is 404': () => true }); http.get('SHOP/absent');", 99),
+    ];
+
+    for (body, exit_code) in cases {
+        verdict_of("test.js", &script("iterations: 20", body), exit_code);
+    }
 }
 
 #[test]

@@ -53,6 +53,8 @@ pub enum Objection {
     Unanswered { unanswered: u64, requests: u64 },
     /// No request has been answered from the test time `since_ms` on.
     Silence { since_ms: u64 },
+    /// The target has redirected all requests from about the test time `since_ms` on.
+    Redirected { since_ms: u64 },
     /// The threshold with this `label` is inconclusive for a `reason`.
     Threshold { label: String, reason: String },
     /// A locustfile divides its data among its processes, and one of them had to start again.
@@ -117,6 +119,7 @@ impl Objection {
             | Self::NeverReached { .. }
             | Self::Unanswered { .. }
             | Self::Silence { .. }
+            | Self::Redirected { .. }
             | Self::Threshold { .. }
             | Self::RepeatedData
             | Self::DirectorLost { .. }
