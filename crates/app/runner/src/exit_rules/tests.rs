@@ -157,6 +157,7 @@ fn locust_accepts_a_stop_but_no_other_missing_load() {
     let without_thresholds = |end, cause| {
         let mut result = run(end, Verdict::Inconclusive, &[]);
         result.plan.thresholds.clear();
+        result.plan.workflows.clear();
         result.summary.objections = vec![Objection::MissingLoad {
             workflow: None,
             fraction: 0.6,
