@@ -264,7 +264,7 @@ def master_and_workers(trial: Trial, played_by_locust: tuple[str, ...] = ()) -> 
 
 
 def lost_worker(trial: Trial) -> None:
-    load = ("-u", "2", "-r", "100", "--run-name", "shared", "--host", trial.target.url, "--run-time", "10s")
+    load = ("-u", "2", "-r", "100", "--run-name", "with-loss", "--host", trial.target.url, "--run-time", "10s")
     master = trial.start("master", "--master", "--headless", "--expect-workers", "2", *load, *trial.master_flags)
     victim, _ = (trial.start(name, "--worker", *trial.master_flags, is_locust=True) for name in ("victim", "other"))
     until("both workers send requests", lambda: len({it.process for it in trial.visits()}) == 2, LIMIT_SECONDS)

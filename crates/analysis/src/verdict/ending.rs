@@ -45,8 +45,8 @@ impl Requests {
     }
 }
 
-/// The requests of a step, or of the whole load, before and after its last success. It is filled from
-/// the end of the test backwards.
+/// The requests of a step, or of the whole load, before and after its last success. It is filled in
+/// reverse order.
 #[derive(Debug, Default)]
 struct Course {
     before: Requests,

@@ -1,6 +1,7 @@
 """The locustfile of `commands.py`. The path of each request names its run, its process, and its user."""
 
 import os
+import sys
 import uuid
 from argparse import ArgumentParser
 
@@ -9,7 +10,8 @@ from locust import HttpUser, constant, events, runners, task
 from locust.env import Environment
 
 # A busy machine must not make workers go missing.
-runners.HEARTBEAT_LIVENESS = 120
+if "with-loss" not in sys.argv:
+    runners.HEARTBEAT_LIVENESS = 120
 
 
 class Visitor(HttpUser):
