@@ -109,8 +109,7 @@ impl EndedRun<'_> {
     fn request_tallies(&self) -> (Vec<Tally>, Vec<Tally>) {
         let mut load = Vec::new();
         let mut preparation = Vec::new();
-        // Steps may share a rate limiter, whose whole allowance the first of them uses.
-        let has_limiter = self.measured.steps_and_parts().any(|(.., step)| is_limited(step));
+        let has_limiter = self.tests_rate_limiter();
         for (index, part, step) in self.measured.steps_and_parts() {
             let failed = step.outcomes.failed() - self.expected.count_in(step);
             let total = step.outcomes.ended().saturating_sub(step.superseded).max(failed);
@@ -138,6 +137,17 @@ impl EndedRun<'_> {
             }
         }
         (load, preparation)
+    }
+
+    /// Whether a rate limiter has let some requests through, and a threshold expects it to refuse many.
+    /// Steps may share a limiter, so that one of them gets only refusals.
+    fn tests_rate_limiter(&self) -> bool {
+        let expects_refusals = |allowance: &Allowance<'_>| {
+            allowance.selected > 0
+                && (allowance.kind == AllowanceKind::Statuses || allowance.accepts(0.5))
+        };
+        self.allowances.iter().any(expects_refusals)
+            && self.measured.steps_and_parts().any(|(.., step)| is_limited(step))
     }
 
     fn failed_requests(&self, load: &[Tally], preparation: &[Tally]) -> Option<Failures> {

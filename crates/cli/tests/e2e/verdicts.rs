@@ -11,7 +11,7 @@ use serde_json::Value;
 const HEALTHY_REQUESTS: usize = 30;
 
 fn shop() -> MockServer {
-    let counts = [(); 4].map(|()| AtomicUsize::new(0));
+    let counts = [(); 5].map(|()| AtomicUsize::new(0));
     MockServer::http(move |request| {
         let next = |counter: usize| counts[counter].fetch_add(1, Ordering::Relaxed);
         let unavailable = Response::status("503 Service Unavailable");
@@ -30,6 +30,7 @@ fn shop() -> MockServer {
             "/shedding" if next(2) % 25 > 0 => unavailable,
             "/shedding" => Response::ok().delay(Duration::from_millis(600)),
             "/slow" => Response::ok().delay(Duration::from_millis(200)),
+            "/limited" if next(4) == 0 => Response::ok(),
             "/limited" => Response::status("429 Too Many Requests"),
             _ => Response::ok(),
         }
@@ -244,7 +245,7 @@ fn a_threshold_without_data_is_inconclusive() {
 fn errors_that_a_test_expects_pass() {
     let load = "{ vus: 1, iterations: 20 }";
 
-    verdict_of("test.yaml", &yaml(load, "get: /, get: /limited", "latency.p95 < 5s"), 99);
+    verdict_of("test.yaml", &yaml(load, "get: /, get: /limited", "failed < 49%"), 99);
     verdict_of(
         "test.yaml",
         &yaml(load, "get: /, get: /limited", "'requests.count{status=429} > 0'"),
