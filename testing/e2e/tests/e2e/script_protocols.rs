@@ -15,9 +15,15 @@ fn script(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/cli/tests/scripts/sockets").join(name)
 }
 
-/// What a script logs between `@@`. The scripts provoke errors, so they run by the rules of k6.
+/// `hyperscale k6`, under which a script may provoke errors.
+fn like_k6(world: &World) -> Command {
+    let mut command = world.command();
+    command.arg("k6");
+    command
+}
+
+/// What a script logs between `@@`.
 fn logged(mut command: Command, variables: &[&str], script: &Path) -> Vec<String> {
-    command.args((command.get_program() != "k6").then_some("k6"));
     command.args(["run", "--quiet"]).args(variables.iter().flat_map(|it| ["-e", it])).arg(script);
     let ended = Process::start(&mut command).end(WITHIN);
     ended.expect(0);
@@ -36,7 +42,7 @@ fn redis_commands_give_what_they_give_in_k6() {
     let target = format!("TARGET={address}");
 
     let [own, k6] =
-        [world.command(), world.of("k6")].map(|it| logged(it, &[&target], &script("redis.js")));
+        [like_k6(&world), world.of("k6")].map(|it| logged(it, &[&target], &script("redis.js")));
 
     assert_eq!(own, k6);
     assert_eq!(own.last().unwrap(), "databases 1,0");
@@ -50,7 +56,7 @@ fn parameters_of_grpc_connections_work_as_in_k6() {
     let secure = format!("SECURE=127.0.0.1:{}", server.announced("with TLS on"));
     std::fs::copy(script("parameters.js"), world.path("parameters.js")).unwrap();
 
-    let [own, k6] = [world.command(), world.of("k6")]
+    let [own, k6] = [like_k6(&world), world.of("k6")]
         .map(|it| logged(it, &[&target, &secure], Path::new("parameters.js")));
 
     assert_eq!(own, k6);
@@ -83,9 +89,7 @@ fn events_and_tcp_data_follow_the_extensions_only_in_compatibility_mode() {
         [format!("EVENTS={}", events.url()), echo.url("").replace("http://", "TARGET=")];
     let variables = variables.each_ref().map(String::as_str);
 
-    let mut like_k6 = world.command();
-    like_k6.arg("k6");
-    let [own, like_k6] = [world.command(), like_k6]
+    let [own, like_k6] = [world.command(), like_k6(&world)]
         .map(|command| logged(command, &variables, &script("conversions.js")));
 
     assert_eq!(own, ["[ hi ]|", "object", "0"]);
@@ -138,5 +142,5 @@ fn timers_fire_while_a_websocket_connects() {
     world.write("test.js", code);
     let target = format!("TARGET=ws://{}", silent.address());
 
-    assert_eq!(logged(world.command(), &[&target], Path::new("test.js")), ["0"]);
+    assert_eq!(logged(like_k6(&world), &[&target], Path::new("test.js")), ["0"]);
 }
