@@ -337,10 +337,7 @@ fn failures_that_no_threshold_selects_fail_the_test() {
     for run in [all, most, workflow] {
         let ended = lab.end(run).ended;
         ended.expect(99);
-        assert!(
-            ended.stdout.lines().next().unwrap().contains("add a threshold on `failed`"),
-            "{ended}"
-        );
+        assert!(ended.stdout.lines().next().unwrap().contains("to allow that, add"), "{ended}");
     }
 }
 
@@ -404,7 +401,7 @@ fn outputs_show_the_values_that_were_judged() {
     let unjudged = lab.end(unjudged);
     unjudged.ended.expect(99);
     unjudged.expect_total("failed", lab.counted("/a", "affected"));
-    assert!(unjudged.junit.contains("failures=\"1\""), "{}", unjudged.junit);
+    assert!(unjudged.junit.contains("50.0 % of the requests failed"), "{}", unjudged.junit);
     let captures = lab.end(captures);
     assert!(
         (0.45..=0.55).contains(&captures.value("failed_iterations < 1%")),

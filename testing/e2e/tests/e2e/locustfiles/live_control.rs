@@ -155,9 +155,11 @@ fn reset_stats_makes_the_first_ramp_of_a_shape_the_warmup() {
 fn a_forecast_cannot_write_to_an_open_file() {
     let world = World::new();
     let target = Recorder::start();
-    write(&world, &shape_while("self.get_run_time() < 3 or not log.write(b'end')"));
+    write(&world, &shape_while("self.get_run_time() < 1 or not log.write(b'end')"));
 
-    let (ended, _) = run(&world, "locust --headless -f FILE --reset-stats", &target.url);
+    // The shape ends before its ramp does.
+    let line = "locust --headless -f FILE --reset-stats --set run.max_missing=50%";
+    let (ended, _) = run(&world, line, &target.url);
 
     ended.expect(0);
     assert!(ended.stderr.contains("add --set run.warmup"), "{ended}");
