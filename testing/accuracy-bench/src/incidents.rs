@@ -169,7 +169,8 @@ mod tests {
     #[test]
     fn silence_about_one_kind_of_incident_misses_the_goal() {
         for incident in Incident::ALL {
-            assert_eq!(incident.is_reported_in(""), incident == Incident::Nothing);
+            let is_healthy = matches!(incident, Incident::Nothing | Incident::BusyGenerator);
+            assert_eq!(incident.is_reported_in(""), is_healthy);
         }
 
         let runs = 100 * Incident::ALL.len();
