@@ -192,6 +192,7 @@ fn a_killed_python_process_is_replaced_by_one_with_its_index() {
 
 #[test]
 fn a_drain_continues_the_iteration_numbers_under_any_executor() {
+    // A handover can cost more than 1% of so short a test, whose subject is the numbering.
     let world = World::quiet().with_missing_load();
     let target = Recorder::start();
     let mut cluster = SmallCluster::start(&world, 1);
