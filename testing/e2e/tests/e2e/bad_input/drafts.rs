@@ -42,10 +42,12 @@ fn code_that_exhausts_memory_or_stack_is_refused_and_the_gate_survives() {
     let world = World::quiet();
     let mut control = world.control();
     let values = "const all = []; for (;;) all.push(new Uint8Array(1 << 24))";
-    // The script engine does not count these.
+    // The script engine does not count the names. They are slow to copy, so an array takes up most of the
+    // memory first. Otherwise, the limit on CPU time could end the process.
     let names = "import { SharedArray } from 'k6/data';\n\
-                 const text = 'x'.repeat(1 << 24);\n\
-                 for (let i = 0; i < 200; i++) new SharedArray(text + i, () => []);\n\
+                 globalThis.kept = new Uint8Array(232 << 20);\n\
+                 const text = 'x'.repeat(1 << 22);\n\
+                 for (let i = 0; i < 800; i++) new SharedArray(text + i, () => []);\n\
                  export default () => {}";
     let nested = "[".repeat(500_000);
 
