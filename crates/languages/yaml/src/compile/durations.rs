@@ -1,4 +1,4 @@
-//! Warns when a duration is recorded in a metric that has another unit of time.
+//! Refuses a duration that is recorded in a metric that has another unit of time.
 //!
 //! While a test runs, a duration is a plain number, so only the compiler knows its unit.
 
@@ -77,7 +77,7 @@ impl Compiler<'_> {
             );
             let text = node.as_text().unwrap_or_default();
             let note = format!("values are not converted; write `({text}) {conversion}`");
-            self.collector.push_once(Draft::warning(node.span, message).note(note).link("metrics"));
+            self.collector.push_once(Draft::error(node.span, message).note(note).link("metrics"));
         }
     }
 }

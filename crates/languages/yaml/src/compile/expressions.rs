@@ -2,7 +2,7 @@
 //! runs. A template is a string with `${…}` placeholders.
 
 use hyperscale_expr::{
-    Names, Typed, compile_condition, compile_each, compile_expr, compile_template,
+    Names, Typed, compile_condition, compile_each, compile_expr, compile_template, find_placeholder,
 };
 use hyperscale_plan::expr::{Expr, Piece, Template};
 use hyperscale_plan::units::shorten;
@@ -78,12 +78,18 @@ impl<'n> Compiler<'n> {
         }
     }
 
-    /// Warns about `{{name}}`, and returns whether the text has it.
+    /// Reports `{{name}}`, and returns whether the text has it. Unless the test has that name, it may
+    /// be a template for the server.
     pub(super) fn warn_of_double_braces(&mut self, node: &Node, text: &str) -> bool {
         if let Some(found) = suggestions::placeholder_in_braces(text)
             && found.written.starts_with("{{")
         {
-            self.collector.push(foreign_placeholder_warning(node, found.written, found.name));
+            let name = self.names().full_name(found.name).unwrap_or_else(|| found.name.to_owned());
+            let draft = match find_placeholder(&format!("${{{name}}}"), &self.names()) {
+                Some(_) => foreign_placeholder_error(node, found.written, &name),
+                None => foreign_placeholder_warning(node, found.written, found.name),
+            };
+            self.collector.push(draft);
             return true;
         }
         false
@@ -164,6 +170,14 @@ fn expression_in_scope(node: &Node, names: &Names<'_>) -> Result<Typed, Draft> {
 fn foreign_placeholder_warning(node: &Node, written: &str, name: &str) -> Draft {
     let message = format!("`{}` is not a placeholder and is sent unchanged", shorten(written));
     Draft::warning(node.span, message).note(format!("write `${{{name}}}`")).link("expressions")
+}
+
+fn foreign_placeholder_error(node: &Node, written: &str, name: &str) -> Draft {
+    let written = shorten(written);
+    Draft::error(node.span, format!("`{written}` is not a placeholder"))
+        .note(format!("write `${{{name}}}`"))
+        .note("to send the braces, write `${'{'}` in place of the first one")
+        .link("expressions")
 }
 
 /// Renders a template with the same `filler` in place of each placeholder.

@@ -206,7 +206,10 @@ impl Compiler<'_> {
         });
         let body = self.ok_or_report(body)?;
 
-        for warning in body.warnings.into_iter().chain(self.foreign_placeholder(text)) {
+        if let Some(error) = self.foreign_placeholder(text) {
+            self.collector.push(located(Draft::error(node.span, error.message.clone()), error));
+        }
+        for warning in body.warnings {
             self.collector
                 .push(located(Draft::warning(node.span, warning.message.clone()), warning));
         }
@@ -222,11 +225,11 @@ impl Compiler<'_> {
             let known = format!("${{{}}}", names.full_name(name.trim()).as_deref().unwrap_or(name));
             find_placeholder(&known, &names)?;
 
-            let message =
-                format!("`{opening}` does not start a placeholder, and is sent unchanged");
+            let message = format!("`{opening}` does not start a placeholder");
             Some(
                 ExprError::new(start..start + opening.len(), message)
-                    .note(format!("write `{known}`")),
+                    .note(format!("write `{known}`"))
+                    .note("to send it as it is, write `${'{'}` in place of its first brace"),
             )
         })
     }

@@ -1057,7 +1057,7 @@ fn a_flag_may_leave_out_a_part_of_what_a_filter_names() {
 
 #[test]
 fn the_result_of_a_script_does_not_inherit_the_unit_of_its_variable() {
-    for (into, has_warning) in [("delay", false), ("other", true)] {
+    for (into, is_refused) in [("delay", false), ("other", true)] {
         let workflow = steps(&format!(
             "- get: /\n\
              - set: {{ delay: 2s }}\n\
@@ -1066,8 +1066,11 @@ fn the_result_of_a_script_does_not_inherit_the_unit_of_its_variable() {
         ));
         let text = format!("metrics: {{ wait: {{ kind: distribution, unit: ms }} }}\n{workflow}");
 
-        let warnings: String = good(&text).warnings.iter().map(ToString::to_string).collect();
+        let errors = with_sets(text.as_bytes(), &[]).err().map(|errors| errors.to_string());
 
-        assert_eq!(warnings.contains("this value is in seconds"), has_warning, "{warnings}");
+        assert_eq!(
+            errors.map(|text| text.contains("this value is in seconds")),
+            is_refused.then_some(true)
+        );
     }
 }

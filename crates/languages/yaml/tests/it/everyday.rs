@@ -11,32 +11,41 @@ fn test_with(top: &str, steps: &str) -> Result<Compiled, String> {
     compiled(&[("t.yaml", &text)], &[])
 }
 
-fn unit_warning(unit: &str, value: &str) -> Option<String> {
+fn unit_error(unit: &str, value: &str) -> Option<String> {
     let metrics = format!("metrics: {{ tx: {{ kind: distribution, unit: {unit} }} }}");
     let steps = format!(
         "{{ get: /, capture: {{ a: {{ value: latency }}, b: {{ value: first_byte }} }} }}, \
          {{ set: {{ started: now, sum: a + b, scaled: a }} }}, \
          {{ set: {{ scaled: scaled * 1000 }} }}, {{ record: {{ tx: '{value}' }} }}"
     );
-    let warnings = test_with(&metrics, &steps).unwrap().warnings;
-    warnings.iter().map(ToString::to_string).find(|text| text.contains("this value is in"))
+    test_with(&metrics, &steps).err()
 }
 
 #[test]
-fn a_duration_in_another_unit_than_its_metric_gets_a_warning() {
+fn a_duration_in_another_unit_than_its_metric_is_refused() {
     for value in ["a + b", "sum", "sum / 2", "max(a, b)", "250ms"] {
-        let warning = unit_warning("ms", value).unwrap_or_default();
-        assert!(warning.contains(&format!("`({value}) * 1000`")), "{value}: {warning}");
+        let error = unit_error("ms", value).unwrap_or_default();
+        assert!(error.contains(&format!("`({value}) * 1000`")), "{value}: {error}");
     }
-    assert!(unit_warning("s", "now - started").unwrap().contains("/ 1000.0"));
+    assert!(unit_error("s", "now - started").unwrap().contains("/ 1000.0"));
 }
 
 #[test]
-fn a_duration_in_the_unit_of_its_metric_gets_no_warning() {
+fn a_duration_in_the_unit_of_its_metric_is_accepted() {
     for value in ["(a + b) * 1000", "sum / 1ms", "scaled", "now - started"] {
-        assert_eq!(unit_warning("ms", value), None, "{value}");
+        assert_eq!(unit_error("ms", value), None, "{value}");
     }
-    assert_eq!(unit_warning("s", "a + b"), None);
+    assert_eq!(unit_error("s", "a + b"), None);
+}
+
+#[test]
+fn double_braces_around_a_known_name_are_refused_unless_they_are_escaped() {
+    let with_body =
+        |body: &str| test_with("vars: { name: a }", &format!("{{ post: /, text: \"{body}\" }}"));
+
+    assert!(with_body("Hello {{name}}").unwrap_err().contains("write `${vars.name}`"));
+    assert!(with_body("Hello ${'{'}{name}}").is_ok());
+    assert!(with_body("Hello {{guest}}").is_ok());
 }
 
 #[test]
