@@ -17,7 +17,7 @@ use crate::console::k6_log::K6Log;
 use crate::console::progress::Progress;
 use crate::console::summary::print_summary;
 use crate::console::upload::UploadBar;
-use crate::console::{iteration_note, logging, print};
+use crate::console::{iteration_note, print};
 use crate::input::drafts::COMPILER;
 use crate::input::system_support::check_local_worker;
 use crate::k6;
@@ -73,10 +73,6 @@ impl Frontend for Terminal {
 
     fn announce_local_load(&self) {
         print::note_unoptimized_build();
-    }
-
-    fn hide_loss_warnings(&self) {
-        logging::hide_loss_warnings();
     }
 
     fn upload_display(

@@ -11,7 +11,6 @@ use hyperscale_provision::Keys;
 use hyperscale_provision::ssh::ControlPlane;
 
 use crate::exit::{Exit, Failure, start_failure};
-use crate::frontend::frontend;
 use crate::local;
 
 /// How far ahead a start is scheduled, so that distant workers start together.
@@ -31,8 +30,6 @@ impl ControlNodes {
         keys: &Keys,
         datacenters: &[String],
     ) -> Result<(Self, ControlPlane), Failure> {
-        frontend().hide_loss_warnings();
-
         // The gate shares the first node, and dials the other managers, so they start before it.
         let mut nodes = Vec::new();
         let mut managers: Vec<SocketAddr> = Vec::new();

@@ -74,9 +74,6 @@ pub trait Frontend: Sync {
     /// Says what a user should know before this process sends load.
     fn announce_local_load(&self);
 
-    /// Keeps nodes from logging the loss of other nodes, which the job's events already report.
-    fn hide_loss_warnings(&self);
-
     /// Starts to show the progress of copying the binary to the machines of a test.
     fn upload_display(
         &self,
