@@ -6,6 +6,7 @@ mod directed;
 use std::borrow::Cow;
 use std::time::Duration;
 
+use hyperscale_metrics::RenameParts;
 use hyperscale_model::{EndStatus, WorkflowIndex};
 use hyperscale_record::{PartOutcome, RunEnd, RunRecord};
 use hyperscale_results::{
@@ -28,6 +29,11 @@ use crate::verdict::expected::ExpectedFailures;
 #[must_use]
 pub fn judge(record: &RunRecord<'_>) -> JobResult {
     let mut record = record.borrowed();
+    let renames = record.statistics.folded_names();
+    if !renames.is_empty() {
+        record.statistics.to_mut().rename_parts(&renames);
+    }
+
     let cut_short = record.end.is_none().then(|| end_open_parts(&mut record));
     let end = record.end.clone().unwrap_or(RunEnd {
         status: EndStatus::Completed,

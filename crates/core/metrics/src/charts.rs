@@ -6,6 +6,7 @@ use std::time::Duration;
 use hyperscale_model::{OutcomeCounts, PartIndex};
 use serde::{Deserialize, Serialize};
 
+use crate::path_patterns::{PartRenames, RenameParts};
 use crate::query::{HELD_UP_WRITE, are_only_writes};
 use crate::stats::entry;
 use crate::time_series::IntervalData;
@@ -328,6 +329,18 @@ impl IntervalData for ChartPoint {
         });
         let sources = self.sources.iter().map(|source| PER_ENTRY * (1 + source.checks.len()));
         cells.chain(sources).sum()
+    }
+}
+
+impl RenameParts for ChartPoint {
+    fn rename_parts(&mut self, renames: &PartRenames) {
+        for cells in [&mut self.cells, &mut self.old_build] {
+            let mut renamed = std::mem::take(cells);
+            for name in renamed.iter_mut().filter_map(|cell| cell.part.as_mut()) {
+                renames.apply(name);
+            }
+            join_cells(cells, &renamed);
+        }
     }
 }
 

@@ -13,6 +13,7 @@ use hyperscale_model::Outcome;
 use serde::{Deserialize, Serialize};
 
 use crate::StepIndex;
+use crate::path_patterns::{PartRenames, RenameParts};
 use crate::stats::entry;
 
 /// Maximum number of causes in a group.
@@ -296,6 +297,15 @@ impl ErrorTable {
             let with_message = evicted.cause.clone().filter(|cause| cause.message.is_some());
             let cause = with_message.map(|cause| ErrorCause { message: None, ..cause });
             self.add(ErrorRow { cause, ..evicted });
+        }
+    }
+}
+
+impl RenameParts for ErrorTable {
+    fn rename_parts(&mut self, renames: &PartRenames) {
+        for mut row in std::mem::take(&mut self.rows) {
+            row.group.part.iter_mut().for_each(|name| renames.apply(name));
+            self.add(row);
         }
     }
 }

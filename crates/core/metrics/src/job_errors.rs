@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::path_patterns::{PartRenames, RenameParts};
 use crate::{Batch, ErrorGroup, ErrorTable, Exchange, TimeSeries};
 
 /// The job time between two reductions of the rows to the resolution of the timeline.
@@ -131,6 +132,12 @@ impl JobErrors {
         let part = exchange.part.as_deref().map(Into::into);
         let group = ErrorGroup { step: exchange.step, part, outcome: exchange.outcome };
         self.table.count_of(&group, &exchange.cause)
+    }
+}
+
+impl RenameParts for JobErrors {
+    fn rename_parts(&mut self, renames: &PartRenames) {
+        self.table.rename_parts(renames);
     }
 }
 

@@ -17,6 +17,16 @@
 //! Under backpressure, a batch spans several windows, and is counted in the point of the first one.
 //! That point later grows to the length of the batch, so that its rates are true.
 
+impl RenameParts for JobSeries {
+    fn rename_parts(&mut self, renames: &PartRenames) {
+        self.all.rename_parts(renames);
+        self.charts.rename_parts(renames);
+        for series in self.by_part.iter_mut().flat_map(BTreeMap::values_mut) {
+            series.rename_parts(renames);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests;
 
@@ -27,6 +37,7 @@ use std::time::Duration;
 use hyperscale_model::PartIndex;
 use serde::{Deserialize, Serialize};
 
+use crate::path_patterns::{PartRenames, RenameParts};
 use crate::{Batch, ChartPoint, Period, TimeSeries};
 
 /// The size of all points besides the recent ones. It keeps an HTML report below 15 MB.

@@ -54,6 +54,7 @@ mod names;
 mod ordinary_duration;
 pub mod otlp;
 mod overdue;
+mod path_patterns;
 mod pending;
 mod phases;
 mod plain_requests;
@@ -82,7 +83,7 @@ pub use batch::{Batch, DeltaSummary, RequestCounts, RequestTally, latency_bucket
 pub use bounded_histogram::BoundedHistogram;
 pub use cause::{CauseDescription, LoadCause, OwnLimit, Side};
 pub use charts::{ChartCell, ChartPoint, ChartSource, CoarseHistogram};
-pub use deliveries::{Audience, DeliveryLog, ListenerChanges, SentMessage, TrackedMessage};
+pub use deliveries::{Audience, DeliveryLog, ListenerChanges, Reach, SentMessage, TrackedMessage};
 pub use delta::{Delta, WindowStats, WorkerLabel};
 pub use errors::{ErrorCause, ErrorExample, ErrorGroup, ErrorRow, ErrorTable, Occurrences};
 pub use evaluation::{ThresholdResult, evaluate};
@@ -102,6 +103,7 @@ pub use names::{
     CheckIndex, CheckName, Names, StepIndex, StepName, series_of_script, successes_of_script_metric,
 };
 pub use overdue::{OverdueClassifier, RequestProgress, Unfinished};
+pub use path_patterns::{PartRenames, PathPatterns, RenameParts};
 pub use pending::PendingRequests;
 pub use phases::{PhaseTotals, Phases, ServerTime};
 pub use point::{DueTimeCorrection, Point};

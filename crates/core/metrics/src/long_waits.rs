@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 pub use self::ladder::{LONG_WAIT, WAIT_MIN, WaitLadder};
 pub use self::neighbors::{CoreWaits, Neighbors, RequestName, RequestOrder, Severity, VuWaits};
 use crate::StepIndex;
+use crate::path_patterns::{PartRenames, RenameParts};
 
 /// The length of an interval until the grid is coarsened.
 const FINEST_INTERVAL_MS: u64 = 100;
@@ -252,6 +253,19 @@ impl LongWaits {
 
 fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+impl RenameParts for LongWaits {
+    fn rename_parts(&mut self, renames: &PartRenames) {
+        self.part_names.clear();
+        for (mut kind, intervals) in std::mem::take(&mut self.changes) {
+            kind.source.part.iter_mut().for_each(|name| renames.apply(name));
+            let joined = self.intervals_of(kind);
+            for (number, changes) in intervals {
+                joined.entry(number).or_default().add(changes);
+            }
+        }
+    }
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::path_patterns::{PartRenames, RenameParts};
 use crate::time_series::IntervalData;
 use crate::{Batch, SparseHistogram, Stats, StepStats, Strain, Values};
 
@@ -181,4 +182,14 @@ fn bytes_of_step(step: &StepStats<SparseHistogram>) -> usize {
     let times = [&step.latency, &step.service_time, &step.first_byte, &step.connect, &step.tls];
     let histograms = times.into_iter().chain(step.failed_latency.as_deref());
     BYTES_PER_STEP + BYTES_PER_BUCKET * histograms.map(|one| one.buckets().len()).sum::<usize>()
+}
+
+impl RenameParts for Point {
+    fn rename_parts(&mut self, renames: &PartRenames) {
+        self.stats.rename_parts(renames);
+        if let Some(shift) = &mut self.shift {
+            shift.ended_here.rename_parts(renames);
+            shift.due_here.rename_parts(renames);
+        }
+    }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use hyperscale_model::{ORIGINS_MAX, Outcome, OutcomeCounts, Refusal, WorkflowIndex};
 use serde::{Deserialize, Serialize};
 
+use crate::path_patterns::{PartRenames, RenameParts};
 use crate::series::{AllSeries, merge_series, sparse_series, subtract_series};
 use crate::{
     CheckIndex, Histogram, Merge, MetricKind, PhaseTotals, RequestProgress, SparseHistogram,
@@ -636,5 +637,25 @@ pub(crate) fn add_origins(origins: &mut Vec<String>, more: &[String]) {
             origins.insert(index, origin.clone());
             origins.truncate(ORIGINS_MAX + 1);
         }
+    }
+}
+
+impl RenameParts for Stats<SparseHistogram> {
+    fn rename_parts(&mut self, renames: &PartRenames) {
+        for (mut key, stats) in std::mem::take(&mut self.parts) {
+            renames.apply(&mut key.name);
+            part_entry(&mut self.parts, &key).merge(&stats);
+        }
+        if let Some(old) = &mut self.old_build {
+            old.stats.rename_parts(renames);
+        }
+    }
+}
+
+impl RenameParts for Stats<Histogram> {
+    fn rename_parts(&mut self, renames: &PartRenames) {
+        let mut sparse = std::mem::take(self).to_sparse();
+        sparse.rename_parts(renames);
+        self.merge(&sparse);
     }
 }

@@ -7,6 +7,13 @@
 //! total size.
 
 mod stored;
+impl<P: IntervalData + RenameParts> RenameParts for TimeSeries<P> {
+    fn rename_parts(&mut self, renames: &PartRenames) {
+        self.points.values_mut().for_each(|slot| slot.change().rename_parts(renames));
+        self.periods.iter_mut().for_each(|(_, sum)| sum.rename_parts(renames));
+    }
+}
+
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +25,7 @@ use std::time::Duration;
 use hyperscale_model::AttemptId;
 use serde::{Deserialize, Serialize};
 
+use crate::path_patterns::{PartRenames, RenameParts};
 use crate::point::Level;
 use crate::{Batch, Period, Point, SparseHistogram, Stats};
 

@@ -7,18 +7,37 @@
 //! An *attempt* is one run of a piece of the load on a worker. Its *watermark* tracks which deltas
 //! have arrived, and `contiguous` is the last one before which none is missing.
 
+impl RenameParts for Statistics {
+    fn rename_parts(&mut self, renames: &PartRenames) {
+        self.totals.values_mut().for_each(|totals| totals.rename_parts(renames));
+        self.long_waits.values_mut().for_each(|waits| waits.rename_parts(renames));
+        self.over_time.rename_parts(renames);
+        self.errors.rename_parts(renames);
+
+        self.exchanges
+            .iter_mut()
+            .flat_map(|failed| &mut failed.part)
+            .for_each(|name| renames.apply(name));
+        self.slowest
+            .iter_mut()
+            .flat_map(|slow| &mut slow.part)
+            .for_each(|name| renames.apply(name));
+        SlowRequest::trim_to_limits(&mut self.slowest, SlowRequest::PER_JOB_MAX);
+    }
+}
+
 #[cfg(test)]
 mod tests;
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
 use hyperscale_metrics::{
     AttemptProgress, Batch, ChartPoint, DeltaSummary, Exchange, Histogram, JobErrors, JobSeries,
-    LoadCause, LongWaits, Period, SavedRows, Scraped, Screenshots, Shortfall, Shortfalls,
-    SlowRequest, Stats, TimeSeries,
+    LoadCause, LongWaits, PartRenames, Period, RenameParts, SavedRows, Scraped, Screenshots,
+    Shortfall, Shortfalls, SlowRequest, Stats, TimeSeries,
 };
 use hyperscale_model::{AttemptId, DeltaSeq, PartIndex, WorkflowIndex};
 use hyperscale_wire::StoredProgress;
@@ -114,6 +133,19 @@ impl Statistics {
             workers: WorkerStatistics::default(),
             is_dirty: false,
         }
+    }
+
+    /// The new names of the requests that differ only in an ID or a slug.
+    #[must_use]
+    pub fn folded_names(&self) -> PartRenames {
+        let mut names = BTreeSet::new();
+        for totals in self.totals.values() {
+            let of_old_build = totals.old_build.iter().flat_map(|old| &old.stats.parts);
+            let keys =
+                totals.parts.iter().map(|(key, _)| key).chain(of_old_build.map(|(key, _)| key));
+            names.extend(keys.map(|key| key.name.clone()));
+        }
+        PartRenames::of(&names)
     }
 
     /// The last delta of an attempt that was counted.

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use hyperscale_metrics::{Recorder, StepIndex, StepPartIndex};
+use hyperscale_metrics::{PathPatterns, Recorder, StepIndex, StepPartIndex};
 use hyperscale_plan::Secrets;
 use hyperscale_plan::limits::NAME_CHARS_MAX;
 
@@ -19,6 +19,7 @@ const URLS_MAX: usize = 10_000;
 pub(crate) struct RequestParts {
     by_name_or_url: BTreeMap<String, Vec<CachedPart>>,
     masked_patterns: BTreeMap<String, String>,
+    patterns: PathPatterns,
     secrets: Secrets,
 }
 
@@ -35,6 +36,7 @@ impl RequestParts {
         Self {
             by_name_or_url: BTreeMap::new(),
             masked_patterns: BTreeMap::new(),
+            patterns: PathPatterns::default(),
             secrets: secrets.clone(),
         }
     }
@@ -68,7 +70,10 @@ impl RequestParts {
     fn label(&mut self, method: &str, url: &str, name: Option<&str>) -> String {
         let path = match name {
             Some(name) => self.secrets.mask_name(name),
-            None => self.masked_pattern(url),
+            None => {
+                let pattern = self.masked_pattern(url);
+                self.patterns.fold(&pattern)
+            }
         };
         let label = format!("{method} {path}");
         label.chars().filter(|c| !c.is_control()).take(NAME_CHARS_MAX).collect()

@@ -8,8 +8,8 @@ use std::time::Duration;
 use hyperscale_engine::{Run, flow_series};
 use hyperscale_locust::NAME_TAG;
 use hyperscale_metrics::{
-    FlowMetric, LOCUST_REQUESTS, LoadCause, MetricKind, PartKey, SCRIPT_WARNINGS, STUCK_TASKS,
-    SeriesIndex, SeriesKey, StepPartIndex, TIMED_IN_PYTHON, USERS_ENDED, Unit,
+    FlowMetric, LOCUST_REQUESTS, LoadCause, MetricKind, PartKey, PathPatterns, SCRIPT_WARNINGS,
+    STUCK_TASKS, SeriesIndex, SeriesKey, StepPartIndex, TIMED_IN_PYTHON, USERS_ENDED, Unit,
 };
 use hyperscale_net::clock;
 use hyperscale_plan::limits::NAME_CHARS_MAX;
@@ -40,6 +40,7 @@ pub(crate) struct UserClass {
     /// The steps of the names that thresholds select.
     named: Vec<(String, StepIndex)>,
     labels: RefCell<HashMap<Vec<u8>, (StepIndex, StepPartIndex)>>,
+    patterns: RefCell<PathPatterns>,
     /// The request counters, in the order of [`RequestPath`].
     paths: [SeriesIndex; 3],
     /// By the index of a part.
@@ -59,6 +60,7 @@ impl UserClass {
             step: task.step,
             named: named.collect(),
             labels: RefCell::default(),
+            patterns: RefCell::default(),
             paths: ["direct", "prepared", "python"]
                 .map(|path| counter(run, LOCUST_REQUESTS, ("path", path))),
             timed_in_python: RefCell::default(),
@@ -77,7 +79,8 @@ impl UserClass {
         let name = text.split_once('\0').map_or("", |(_, name)| name);
         let named_step = self.named.iter().find(|(known, _)| known == name);
         let step = named_step.map_or(self.step, |(_, step)| *step);
-        let part = self.run.recorder.borrow_mut().part(step, &self.printable(&text));
+        let folded = self.patterns.borrow_mut().fold(&self.printable(&text));
+        let part = self.run.recorder.borrow_mut().part(step, &folded);
 
         if labels.len() < LABELS_MAX {
             labels.insert(label.to_vec(), (step, part));
