@@ -7,6 +7,8 @@ use hyperscale_results::{
 
 /// Maximum lines of each kind in a terminal.
 const LINES_MAX: usize = 12;
+/// Maximum lines about noisy metrics, if the outcome is clear.
+const CLEAR_LINES_MAX: usize = 2;
 
 /// Why a comparison has its outcome.
 #[derive(Debug, Clone, Copy)]
@@ -163,7 +165,10 @@ pub fn comparison_text(comparison: &Comparison) -> String {
     let mut uncertain: Vec<_> =
         comparison.changes.iter().filter(|change| is_unclear(change)).collect();
     uncertain.sort_by_key(|change| !change.is_suspect);
-    for change in uncertain.into_iter().take(LINES_MAX) {
+    // Noisy metrics have no part in a clear outcome, whose reason counts them.
+    let is_clear =
+        matches!(comparison.outcome, ComparisonOutcome::NoChange | ComparisonOutcome::Better);
+    for change in uncertain.into_iter().take(if is_clear { CLEAR_LINES_MAX } else { LINES_MAX }) {
         let why = if change.interval.is_some() {
             "not decided".to_owned()
         } else if change.noise < 1.0 {

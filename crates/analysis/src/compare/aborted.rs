@@ -64,6 +64,7 @@ mod tests {
         aborted.ramp = Some(Ramp {
             holds_in_charts: None,
             unit: RampUnit::IterationsPerSecond,
+            upper_bound: None,
             holds: Some(20.0),
             fails: Some(50.0),
             ended: None,

@@ -174,7 +174,11 @@ fn compare(old: &OldBuild, new: &JobResult, terms: &ComparisonTerms) -> Comparis
     let has_regression = changes.iter().any(Change::is_regression);
     let inconclusive = inconclusive.or_else(|| {
         let is_decided = has_regression || has_only_other_responses;
-        if is_decided { None } else { uncertainty(&runs, &latencies, &changes, range) }
+        if is_decided {
+            None
+        } else {
+            shared_queue(&step_ratios).or_else(|| uncertainty(&runs, &latencies, &changes, range))
+        }
     });
 
     let mut comparison = Comparison {
@@ -247,10 +251,19 @@ fn flaw(old: &OldBuild, new: &Summary, changes: &[Change]) -> Option<String> {
 
 /// The reason why the latencies say more about queues than about the builds.
 fn overload(step_ratios: &SliceRatios) -> Option<String> {
-    let queue = step_ratios.queue_of_old_build()?;
+    let queue = step_ratios.queues().find(|queue| !queue.is_shared)?.description;
     Some(format!(
         "{OLD_BUILD} probably could not keep up: {queue}; lower the load, or set a `warmup` if it \
          was slow only at the start"
+    ))
+}
+
+/// The reason why equal latencies do not show that the builds are equal.
+fn shared_queue(step_ratios: &SliceRatios) -> Option<String> {
+    let queue = step_ratios.queues().next()?.description;
+    Some(format!(
+        "both builds probably waited for the same overloaded resource: {queue}; lower the load, or \
+         give each build its own"
     ))
 }
 

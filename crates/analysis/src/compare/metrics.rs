@@ -1,11 +1,13 @@
-//! Changes of the duration of iterations, and of the custom metrics that have a threshold.
+//! Changes of the duration of iterations, and of the other series that thresholds name.
 //!
 //! An array of two has the baseline first. A change is *real* if it exceeds both the tolerance and
 //! chance, and *uncertain* if chance could hide such a change. An uncertain change is also
 //! *suspect* if it is for the worse by more than chance usually explains.
 
 use hyperscale_metrics::{FlowMetric, MetricKind, Unit};
-use hyperscale_results::{Better, Change, Latency, MetricSummary, MismatchKind, Summary};
+use hyperscale_results::{
+    Better, Change, Latency, MetricSummary, MismatchKind, Summary, is_script_request_metric,
+};
 
 use crate::compare::Differences;
 use crate::compare::measured::RunLatencies;
@@ -91,9 +93,8 @@ pub(super) fn custom_metric_differences(
             // A counter that was never incremented has no series, and counts as zero.
             let zero = MetricSummary { values: Default::default(), ..known.clone() };
             changes.extend(compare([old.unwrap_or(&zero), new.unwrap_or(&zero)]));
-        } else if FlowMetric::named(&name).is_none() {
-            // Flow metrics are exempt: Hyperscale itself records them, for iterations, groups, and
-            // loops.
+        } else if FlowMetric::named(&name).is_none() && !is_script_request_metric(&name) {
+            // Hyperscale itself records the exempt metrics, so the test still does the same.
             let verb = if new.is_some() { "is new" } else { "is gone" };
             mismatches.push(mismatch(MismatchKind::Steps, format!("the metric {name} {verb}")));
         }

@@ -22,7 +22,7 @@ use hyperscale_wording::change_text;
 
 use super::interval::critical_t;
 use super::percentiles::PercentileResult;
-use super::queues::{OldSlice, queue_in_words};
+use super::queues::{OldSlice, Queue, find_queue};
 use super::slices::{Times, iteration_durations, slices, step_latencies};
 use super::tolerance::ToleranceRange;
 use crate::statistics::TrimmedMean;
@@ -145,11 +145,11 @@ impl SliceRatios {
         Self(ratios)
     }
 
-    /// Describes the first step for which the old build had a queue.
-    pub(super) fn queue_of_old_build(&self) -> Option<String> {
-        self.0.iter().find_map(|(step, ratios)| {
+    /// The queues that the steps of the old build have had.
+    pub(super) fn queues(&self) -> impl Iterator<Item = Queue> {
+        self.0.iter().filter_map(|(step, ratios)| {
             let rise = TrimmedMean::of(&ratios.logarithms[Measure::Typical as usize])?;
-            queue_in_words(step, &ratios.old_slices, rise.standard_error)
+            find_queue(step, &ratios.old_slices, rise.standard_error)
         })
     }
 

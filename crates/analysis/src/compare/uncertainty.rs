@@ -126,8 +126,19 @@ impl<'a> Uncertainty<'a> {
             }
         }
 
-        Self::of_medians(medians)
-            .or_else(|| changes.iter().find(|change| change.is_suspect).map(Self::Suspect))
+        let suspect = || changes.iter().find(|change| change.is_suspect).map(Self::Suspect);
+        match Self::of_medians(medians).or_else(suspect)? {
+            Self::Suspect(first) => Some(Self::Suspect(largest_suspect(changes, first))),
+            Self::Noise { change, tolerance } => {
+                let largest = largest_suspect(changes, change);
+                Some(if largest.is_suspect {
+                    Self::Suspect(largest)
+                } else {
+                    Self::Noise { change, tolerance }
+                })
+            }
+            other => Some(other),
+        }
     }
 
     fn of_medians(medians: &[&'a PercentileResult]) -> Option<Self> {
@@ -167,6 +178,9 @@ impl<'a> Uncertainty<'a> {
             Self::FewRequests => format!(
                 "there are too few requests to compare latencies; a step needs {REQUESTS_MIN} in each run"
             ),
+            Self::Noise { change, .. } if change.noise >= Change::NOISE_UNKNOWN => {
+                format!("the noise of {} could hide any change; run the test longer", change.name)
+            }
             Self::Noise { change, tolerance } => format!(
                 "the noise of {} is {}, above the tolerance of {}; run the test longer, or raise \
                  --tolerance",
@@ -178,5 +192,51 @@ impl<'a> Uncertainty<'a> {
                 format!("{}, {SUSPECT_ADVICE}", change_text(change))
             }
         }
+    }
+}
+
+/// The undecided change for the worse that a reader should look at first. A median that has too few
+/// requests to count as suspect may still have risen the most.
+fn largest_suspect<'a>(changes: &'a [Change], first: &'a Change) -> &'a Change {
+    let rise = |change: &Change| change.percent().unwrap_or(0.0);
+    let candidates = changes.iter().filter(|change| {
+        change.is_suspect || (change.is_uncertain && change.is_worse && super::is_median(change))
+    });
+    candidates
+        .filter(|change| rise(change) > rise(first))
+        .max_by(|a, b| rise(a).total_cmp(&rise(b)))
+        .unwrap_or(first)
+}
+
+#[cfg(test)]
+mod tests {
+    use hyperscale_metrics::Unit;
+
+    use super::*;
+
+    fn undecided(name: &str, after: f64, is_suspect: bool) -> Change {
+        Change {
+            name: name.to_owned(),
+            unit: Unit::SECONDS,
+            before: 1.0,
+            after,
+            noise: Change::NOISE_UNKNOWN,
+            is_real: false,
+            is_worse: true,
+            is_uncertain: true,
+            is_suspect,
+            interval: None,
+        }
+    }
+
+    #[test]
+    fn the_median_that_rose_most_leads_even_with_few_requests() {
+        let changes = [
+            undecided("p50 of history", 1.32, true),
+            undecided("p50 of order", 2.1, false),
+            undecided("p99 of list", 5.0, false),
+        ];
+
+        assert_eq!(largest_suspect(&changes, &changes[0]).name, "p50 of order");
     }
 }

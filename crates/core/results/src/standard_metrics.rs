@@ -37,6 +37,15 @@ pub fn is_standard_metric(plan: &Plan, name: &str) -> bool {
         || (plan.policies.records_own_metrics && is_script_metric)
 }
 
+/// Whether a threshold names a series that no step shows: a custom metric, or some tagged requests of
+/// a script.
+pub(crate) fn has_own_series(plan: &Plan, threshold: &Threshold) -> bool {
+    let is_of_tagged_requests =
+        is_script_request_metric(&threshold.metric) && selects_some_requests(threshold);
+    !threshold.is_about_servers()
+        && (is_of_tagged_requests || !is_standard_metric(plan, &threshold.metric))
+}
+
 /// Whether a metric has a time or the outcome of each request of a script.
 pub fn is_script_request_metric(name: &str) -> bool {
     is_script_failure_rate(name) || SCRIPT_REQUEST_TIMES.contains(&without_tags(name))

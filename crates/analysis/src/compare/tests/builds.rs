@@ -208,6 +208,16 @@ fn a_delay_of_both_builds_or_a_queue_of_the_new_one_hides_no_regression() {
 }
 
 #[test]
+fn builds_that_wait_in_the_same_queue_are_not_called_equal() {
+    let delays = |second| if second < 12 { [1.0; 2] } else { [20.0; 2] };
+
+    let result = run_with_delays([USUAL, USUAL], Jitter(0.2), 1, &[], delays);
+
+    let headline = &comparison(&result).headline;
+    assert!(headline.starts_with("INCONCLUSIVE: both builds probably waited"), "{headline}");
+}
+
+#[test]
 fn iterations_are_paired_like_their_steps() {
     for seed in 0..10 {
         let result = run([USUAL, Pay { waiting: 0.008, ..USUAL }], Jitter(0.2), seed, &[]);
