@@ -25,7 +25,7 @@ use hyperscale_results::{Capacity, JobResult, PeriodStats, RunStatus, Summary, T
 use hyperscale_wording::search_text;
 
 use self::trial::EvaluatedTrial;
-use crate::findings::set_claims;
+use crate::incidents::set_claims;
 
 /// Evaluates a job as a trial, and adds the search to its summary. Returns the search including
 /// this trial; `None` if the job is not a trial, or failed.

@@ -4,8 +4,8 @@
 //! fill up together: requests that wait for a lock hold their connections, and then their threads. So
 //! only the deepest one is named, and a pool only if the load alone explains that it is full.
 //!
-//! `resources` and `statements` compare the time of the largest rise with the normal time before it.
-//! Without a rise, they look at the whole load. `leaks` looks at steady load instead.
+//! `resources` and `statements` compare the largest incident, here called the *rise*, with the normal
+//! time before it. Without one, they look at the whole load. `leaks` looks at steady load instead.
 
 #![expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
 
@@ -30,8 +30,8 @@ const NORMAL_MS_MIN: u64 = 3_000;
 /// A shorter load without a rise says nothing about its resources.
 const LOAD_MS_MIN: u64 = 5_000;
 
-/// When the largest rise of a run took place, in job time.
-pub(crate) struct RiseTimes {
+/// The job time of an incident, and the normal time before it.
+pub(crate) struct IncidentTimes {
     pub(crate) normal_ms: Range<u64>,
     pub(crate) high_ms: Range<u64>,
 }
@@ -42,19 +42,21 @@ pub(crate) fn find_causes(
     result: &JobResult,
     series: &[SeriesPoint],
     scraped: &Scraped,
-    rise: Option<RiseTimes>,
+    rise: Option<IncidentTimes>,
 ) -> Vec<Cause> {
     let Some(metrics) = &result.target_metrics else { return Vec::new() };
     let load_ms = load_time(result, series);
     let times = |time_ms: Range<u64>| Times::of(result, series, metrics, time_ms);
 
     // On a ramp, the end of the normal time is already close to the limit.
-    let normal = rise.as_ref().map(|RiseTimes { normal_ms, .. }| {
+    let with_normal_time = rise.as_ref().filter(|rise| !rise.normal_ms.is_empty());
+    let normal = with_normal_time.map(|IncidentTimes { normal_ms, .. }| {
         let length_ms = ((normal_ms.end - normal_ms.start) / 2).max(NORMAL_MS_MIN);
         times(normal_ms.start..normal_ms.end.min(normal_ms.start + length_ms))
     });
     let strained = times(rise.map_or(load_ms.clone(), |rise| rise.high_ms));
-    let evidence = Evidence { result, metrics, scraped, strained, normal };
+    let load_slots = metrics.slots(load_ms.clone());
+    let evidence = Evidence { result, metrics, load_slots, scraped, strained, normal };
 
     let is_long_enough = evidence.normal.is_some() || load_ms.end - load_ms.start >= LOAD_MS_MIN;
     let mut causes = if is_long_enough { evidence.bottleneck() } else { Vec::new() };
@@ -77,6 +79,8 @@ struct Evidence<'a> {
     result: &'a JobResult,
     metrics: &'a TargetMetrics,
     scraped: &'a Scraped,
+    /// The steps of the target's metrics that cover the load.
+    load_slots: Range<usize>,
     /// The time of the rise, or else of the whole load.
     strained: Times,
     /// `None` without a rise.
@@ -85,7 +89,6 @@ struct Evidence<'a> {
 
 /// A time of the run, with what the test has measured in it.
 struct Times {
-    start_ms: u64,
     /// The steps of the target's metrics.
     slots: Range<usize>,
     /// The requests that have ended, per second.
@@ -104,7 +107,6 @@ impl Times {
         let ended = PeriodStats::in_range(&result.series, time_ms.start, time_ms.end);
         let due = PeriodStats::in_range(series, time_ms.start, time_ms.end);
         Self {
-            start_ms: time_ms.start,
             throughput: ended.stats.outcomes().ended() as f64
                 / ended.length().as_secs_f64().max(1.0),
             latency_seconds: due.latency.mean().as_secs_f64(),
@@ -154,11 +156,24 @@ impl<'a> Evidence<'a> {
     }
 
     /// The words with which a sentence about the strained time begins.
-    fn when(&self) -> String {
-        if self.normal.is_none() {
-            return "During the test".to_owned();
-        }
-        format!("From {}", moment(self.strained.start_ms, self.result.summary.load_started_ms))
+    const fn meanwhile(&self) -> &'static str {
+        if self.normal.is_some() { "Meanwhile" } else { "During the test" }
+    }
+
+    /// The words that say since when a series has been at least at `level`. A resource often fills up
+    /// well before the requests suffer.
+    fn since(&self, series: &ServerSeries, level: f64) -> String {
+        let mut strained = series.known(self.strained.slots.clone());
+        let first_full =
+            strained.find(|(_, value)| *value >= level).filter(|_| self.normal.is_some());
+        let Some((first_full, _)) = first_full else { return self.meanwhile().to_owned() };
+
+        let mut earlier = series.known(self.load_slots.start..first_full);
+        let Some((last_free, _)) = earlier.rfind(|(_, value)| *value < level) else {
+            return "From the start".to_owned();
+        };
+        let start_ms = (last_free as u64 + 1) * self.metrics.step_ms;
+        format!("From {}", moment(start_ms, self.result.summary.load_started_ms))
     }
 }
 

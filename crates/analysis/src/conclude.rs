@@ -1,13 +1,15 @@
 //! The conclusions that are drawn from a finished result.
 
 use hyperscale_metrics::{Measure, Scraped, SlowRequest, SparseHistogram, Stats};
-use hyperscale_results::{Claim, JobResult, PeriodStats, SeriesPoint};
+use hyperscale_results::{Incident, JobResult, PeriodStats, SeriesPoint};
 
 use crate::capacity::conclude_trial;
 use crate::compare::compare_builds;
-use crate::findings::{find_claims, set_claims};
+use crate::incidents::{Findings, set_claims};
 use crate::ramp::find_ramp_limit;
 use crate::server_statistics::server_summaries;
+use crate::soak::find_soak;
+use crate::spike::find_spike;
 use crate::timings::slow_view;
 use crate::warmup::after_warmup_of_period;
 
@@ -23,16 +25,28 @@ pub fn add_analysis(
     add_target_metrics(result, scraped);
     result.summary.after_warmup = crate::warmup::after_warmup(result, by_due);
 
-    // The order matters: findings depend on the ramp, and a trial can replace the findings.
+    // The order matters: the answers depend on the incidents, and a trial can replace the findings.
     let after_warmup = PeriodStats::between(by_due, result.warmup_end_ms(), u64::MAX);
     result.summary.servers = server_summaries(result, after_warmup, scraped);
-    result.summary.ramp = find_ramp_limit(result, after_warmup);
-    let claims = find_claims(result, after_warmup, scraped);
-    result.summary.causes = claims.iter().filter_map(Claim::cause).cloned().collect();
+    let findings = Findings::of(result, after_warmup, scraped);
+    add_answers(result, after_warmup, &findings.incidents);
+
+    let claims = findings.claims(result, after_warmup);
+    result.summary.causes = findings.causes;
     set_claims(&mut result.summary, claims);
     conclude_trial(result);
     compare_builds(result, by_due);
     result.summary.withhold_pass(result.plan.policies.own_verdict);
+}
+
+/// Answers the question that the shape of the planned load asks.
+fn add_answers(result: &mut JobResult, series: &[SeriesPoint], incidents: &[Incident]) {
+    let spike = find_spike(result, series, incidents);
+    let is_other_shape = spike.is_none() && result.plan.run.searching.is_none();
+
+    result.summary.ramp = find_ramp_limit(result, series, incidents).filter(|_| spike.is_none());
+    result.summary.soak = find_soak(result, series).filter(|_| is_other_shape);
+    result.summary.spike = spike;
 }
 
 /// Replaces the metrics after the warm-up, if `by_due` has only coarse histograms for them.

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use hyperscale_metrics::{
-    MetricKind, OverdueClassifier, Recorder, SeriesKey, SparseHistogram, Stats,
+    DeliveryLog, MetricKind, OverdueClassifier, Recorder, SeriesKey, SparseHistogram, Stats,
 };
 use hyperscale_model::PartIndex;
 use hyperscale_record::RunRecord;
+use hyperscale_results::{Recipients, nine_digits};
 
 use crate::saturation::GeneratorSaturation;
 use crate::timeline::Timeline;
@@ -27,6 +28,7 @@ pub(crate) struct FinalMetrics {
     pub(crate) saturation: GeneratorSaturation,
     /// The most that this may have added to a response time.
     pub(crate) generator_delay: Duration,
+    pub(crate) recipients: Vec<Recipients>,
 }
 
 impl FinalMetrics {
@@ -40,6 +42,7 @@ impl FinalMetrics {
         let mut metrics = Self {
             generator_delay: saturation.largest_delay(timeline.clock().duration(), &merged),
             saturation,
+            recipients: merged.unfinished.deliveries.values().filter_map(recipients_of).collect(),
             overdue: OverdueClassifier::of(&merged, run_time, &plan.thresholds, plan.names()),
             parts: Vec::new(),
             totals: Stats::default(),
@@ -70,6 +73,15 @@ impl FinalMetrics {
         self.overdue.classify(&mut stats);
         stats
     }
+}
+
+fn recipients_of(log: &DeliveryLog) -> Option<Recipients> {
+    let reach = log.reach()?;
+    Some(Recipients {
+        metrics: log.metrics.iter().cloned().collect(),
+        per_message: nine_digits(reach.recipients),
+        listeners: nine_digits(reach.listeners),
+    })
 }
 
 /// Metrics in which each of these counters has the value `count`.

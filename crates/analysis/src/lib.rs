@@ -12,8 +12,9 @@
 //! 2. `thresholds` evaluates each threshold. One is inconclusive if too much of its load is missing,
 //!    or if requests of unknown outcome could make it fail.
 //! 3. `verdict` asks what else keeps the run from passing, and combines that with the thresholds.
-//! 4. `conclude` examines the metrics over time: when latency rose (`findings`) and why (`causes`),
-//!    up to which load a ramp passed (`ramp`), and how a trial of a search went (`capacity`).
+//! 4. `conclude` examines the metrics over time: what went wrong (`incidents`) and why (`causes`),
+//!    the answer for the shape of the load (`ramp`, `spike`, `soak`), and how a trial of a search went
+//!    (`capacity`).
 //!
 //! # What this crate does not know
 //!
@@ -27,8 +28,8 @@ pub mod compare;
 mod conclude;
 mod datacenters;
 mod final_metrics;
-mod findings;
 mod generator;
+mod incidents;
 mod judge;
 mod live;
 mod period;
@@ -40,6 +41,8 @@ mod rows;
 mod sample;
 mod saturation;
 mod server_statistics;
+mod soak;
+mod spike;
 mod statistics;
 mod thresholds;
 mod timeline;

@@ -8,9 +8,12 @@ use hyperscale_metrics::{
 };
 use hyperscale_model::Outcome;
 use hyperscale_plan::Plan;
-use hyperscale_results::{JobResult, PeriodStats, SeriesPoint};
+use hyperscale_results::{JobResult, PeriodStats, SeriesPoint, mean_iteration_seconds};
 
 use crate::saturation::GeneratorSaturation;
+
+/// A shorter time between the requests of an iteration may be the work of its script.
+const PAUSE_SECONDS_MIN: f64 = 0.1;
 
 /// The questions that the analysis asks about a period.
 pub(crate) trait PeriodRules {
@@ -33,6 +36,9 @@ pub(crate) trait PeriodRules {
 
     /// The generator's time at its limit, if that was a considerable part of the period.
     fn saturation(&self) -> Option<GeneratorSaturation>;
+
+    /// Whether iterations pause as users do. Otherwise, those in progress are just open requests.
+    fn has_pauses(&self, result: &JobResult) -> bool;
 }
 
 impl PeriodRules for PeriodStats<'_> {
@@ -66,6 +72,13 @@ impl PeriodRules for PeriodStats<'_> {
 
         let scopes = [DatacenterMetrics { datacenter: "", stats: &self.stats.to_sparse(), vus: 0 }];
         crate::verdict::evidence::is_undecided(threshold, &result.plan, &scopes, self.length())
+    }
+
+    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+    fn has_pauses(&self, result: &JobResult) -> bool {
+        let waiting = self.latency.sum().get() / self.stats.iterations.max(1) as f64;
+        mean_iteration_seconds(result, self)
+            .is_some_and(|seconds| seconds - waiting >= PAUSE_SECONDS_MIN.max(seconds / 10.0))
     }
 
     fn generator_limit(&self) -> Option<String> {

@@ -3,23 +3,24 @@
 //!
 //! A [`LoadCurve`] divides the rising load into periods, and `problem` evaluates each of them. The first
 //! problem that lasts ends the ramp. `throughput` then lowers the last load that has passed to the
-//! rate at which the target has completed iterations.
+//! rate at which the target has completed iterations. If `unrelated` finds that the problem did not
+//! follow the load, the limit is unknown.
 
 mod problem;
 mod request_rate;
 #[cfg(test)]
 mod tests;
 mod throughput;
-mod wording;
-
-use std::ops::Range;
+mod unrelated;
 
 use hyperscale_model::WorkflowIndex;
-use hyperscale_results::{JobResult, LoadCurve, PeriodStats, Ramp, RampEnd, RampUnit, SeriesPoint};
+use hyperscale_results::{
+    Incident, JobResult, LoadCurve, PeriodStats, Ramp, RampEnd, RampUnit, SeriesPoint,
+};
+use hyperscale_wording::{RampStory, RampTrouble, ramp_text};
 
-use self::problem::{Problem, applicable_thresholds, find_problem};
+use self::problem::{Interruption, Problem, applicable_thresholds, find_problem};
 use self::throughput::{Completed, iteration_seconds, loss_rate};
-use crate::findings::outage_times;
 use crate::period::PeriodRules;
 use crate::statistics::median;
 
@@ -56,6 +57,11 @@ impl Level<'_> {
         matches!(self.problem, Some(Problem::Outage))
     }
 
+    /// Whether it says nothing about its load.
+    const fn is_interrupted(&self) -> bool {
+        matches!(self.problem, Some(Problem::Outage | Problem::Episode))
+    }
+
     fn has_refusals(&self) -> bool {
         let mut statuses = self.period.stats.steps.iter().flat_map(|(_, step)| &step.statuses);
         statuses.any(|(status, _)| *status == TOO_MANY_REQUESTS)
@@ -68,11 +74,14 @@ impl Level<'_> {
 
 /// Returns `None` unless the load rose, and a threshold of the user was measured. `series` counts
 /// each request at the time at which it was due.
-pub(crate) fn find_ramp_limit(result: &JobResult, series: &[SeriesPoint]) -> Option<Ramp> {
+pub(crate) fn find_ramp_limit(
+    result: &JobResult,
+    series: &[SeriesPoint],
+    incidents: &[Incident],
+) -> Option<Ramp> {
     result.plan.thresholds.first()?;
     let curve = LoadCurve::of(result)?;
-    let outages = outage_times(result, series, &curve);
-    let levels = evaluate_levels(result, &curve, series, &outages)?;
+    let levels = evaluate_levels(result, &curve, series, &Interruption::all(incidents, &curve))?;
 
     let end_index = first_lasting_problem(&levels).unwrap_or(levels.len());
     let (below, above) = levels.split_at(end_index);
@@ -81,38 +90,70 @@ pub(crate) fn find_ramp_limit(result: &JobResult, series: &[SeriesPoint]) -> Opt
     let passed = ramp.highest_passed();
     let holds = passed.map(|(level, load)| ramp.sustained(level, load)).filter(|load| *load > 0.0);
     let is_capped = passed.zip(holds).is_some_and(|((_, load), holds)| load > holds * STEEP_FROM);
-    let end = ramp.end(is_capped);
-    let reached_ms = holds.and_then(|holds| ramp.time_of(series, holds));
     let step = ramp.failing_step();
-    let is_too_steep = end == RampEnd::Limit && (is_capped || ramp.coarse_bound(holds).is_some());
+    let trouble = ramp.trouble(is_capped, step.as_deref());
+
+    let story = ramp.unrelated_failure(incidents, trouble.as_ref(), step.as_deref());
+    let story = story.unwrap_or_else(|| match holds {
+        Some(holds) => {
+            RampStory::Sustained { holds, above: trouble, upper_bound: ramp.upper_bound(holds) }
+        }
+        None => {
+            RampStory::Unconfirmed { trouble: above.first().map(|level| level.load).zip(trouble) }
+        }
+    });
+    let (holds, upper_bound) = match story {
+        RampStory::Sustained { holds, upper_bound, .. } => (Some(holds), upper_bound),
+        RampStory::Unconfirmed { .. } | RampStory::Unrelated { .. } => (None, None),
+    };
+    let end = end_of(&story);
+    let reached_ms = holds.and_then(|holds| ramp.time_of(series, holds));
+    let is_too_steep =
+        end == RampEnd::Limit && holds.is_some() && (is_capped || upper_bound.is_some());
 
     Some(Ramp {
         unit: ramp.curve.unit,
         holds,
         holds_in_charts: holds.and_then(|holds| ramp.curve.in_chart_unit(holds)),
-        // If the generator or the cluster was the limit, no load is known to fail.
-        fails: above.first().filter(|level| level.is_overloaded()).map(|level| level.load),
+        fails: above.first().filter(|_| end == RampEnd::Limit).map(|level| level.load),
         ended: Some(end),
         users: holds.and_then(|holds| ramp.users(holds, reached_ms?)),
         requests_per_second: holds.and_then(|holds| ramp.request_rate(holds, reached_ms?)),
         reached_ms,
-        text: ramp.describe(holds, end, step.as_deref(), is_capped),
+        upper_bound,
+        text: ramp_text(&story, ramp.curve.scale(), result.summary.load_started_ms),
         search_command: is_too_steep.then(|| ramp.search_command()),
         step,
     })
+}
+
+fn end_of(story: &RampStory) -> RampEnd {
+    let trouble = match story {
+        RampStory::Sustained { above, .. } => above.as_ref(),
+        RampStory::Unconfirmed { trouble } => trouble.as_ref().map(|(_, trouble)| trouble),
+        RampStory::Unrelated { trouble: RampTrouble::Outage, .. } => return RampEnd::Outage,
+        RampStory::Unrelated { .. } => return RampEnd::Degraded,
+    };
+    match trouble {
+        None => RampEnd::NotReached,
+        Some(RampTrouble::Outage) => RampEnd::Outage,
+        Some(RampTrouble::Generator) => RampEnd::Generator,
+        Some(RampTrouble::Missing(_)) => RampEnd::MissingLoad,
+        Some(_) => RampEnd::Limit,
+    }
 }
 
 fn evaluate_levels<'s>(
     result: &JobResult,
     curve: &LoadCurve<'_>,
     series: &'s [SeriesPoint],
-    outages: &[Range<u64>],
+    interruptions: &[Interruption],
 ) -> Option<Vec<Level<'s>>> {
     let levels: Vec<Level<'s>> = (curve.rising_periods(series).into_iter())
         .map(|period| Level {
             // This is the load at which iterations started, so it is not shifted back in time.
             load: curve.mean_load(&period, 0),
-            problem: find_problem(result, &period, outages),
+            problem: find_problem(result, &period, interruptions),
             period,
         })
         .collect();
@@ -126,7 +167,7 @@ fn evaluate_levels<'s>(
 }
 
 /// The index of the first level with a problem that lasts: the next level has a problem too, and so
-/// have at least half of all levels from there on, and one of the last two. An outage from which
+/// have at least half of all levels from there on, and one of the last two. An episode from which
 /// the target has recovered neither begins such a problem, nor counts toward it.
 fn first_lasting_problem(levels: &[Level<'_>]) -> Option<usize> {
     let final_outage =
@@ -135,17 +176,17 @@ fn first_lasting_problem(levels: &[Level<'_>]) -> Option<usize> {
     let lasts = |&index: &usize| {
         let rest: Vec<bool> = levels[index..]
             .iter()
-            .filter(|level| !level.is_outage())
+            .filter(|level| !level.is_interrupted())
             .map(Level::has_passed)
             .collect();
-        !levels[index].is_outage()
+        !levels[index].is_interrupted()
             && rest.iter().take(2).all(|has_passed| !has_passed)
             && rest.iter().rev().take(2).any(|has_passed| !has_passed)
             && rest.iter().filter(|has_passed| **has_passed).count() * 2 <= rest.len()
     };
-    // A single bad period before an outage is the beginning of that outage.
+    // A single bad period before an interruption is its beginning.
     let first = (0..final_outage).find(lasts);
-    let first = first.filter(|index| !levels.get(index + 1).is_some_and(Level::is_outage));
+    let first = first.filter(|index| !levels.get(index + 1).is_some_and(Level::is_interrupted));
     first.or((final_outage < levels.len()).then_some(final_outage))
 }
 
@@ -212,13 +253,13 @@ impl<'a> EvaluatedRamp<'a> {
         usual.is_none_or(|usual| mean(level) > usual * QUEUE_FACTOR + QUEUE_SECONDS)
     }
 
-    /// When the target was normal again after the last outage before a level; 0 without an outage.
+    /// When the target was normal again after the last interruption before a level; 0 without one.
     /// Until then, it finishes a backlog of half-done iterations faster than it could finish new ones.
     fn recovery_ms(&self, level: &Level<'_>) -> u64 {
         let start_ms = level.period.start_ms();
         let earlier =
             &self.below[..self.below.partition_point(|other| other.period.start_ms() < start_ms)];
-        let Some(outage) = earlier.iter().rposition(Level::is_outage) else { return 0 };
+        let Some(outage) = earlier.iter().rposition(Level::is_interrupted) else { return 0 };
 
         let recovered = earlier[outage..]
             .iter()
@@ -318,16 +359,19 @@ impl<'a> EvaluatedRamp<'a> {
         ((load - ramping * (1.0 - fraction)) * steps + 1e-6).floor() / steps
     }
 
-    fn end(&self, is_capped: bool) -> RampEnd {
+    /// What has ended the ramp. `is_capped` says that the thresholds passed well above the load that the
+    /// target has sustained.
+    fn trouble(&self, is_capped: bool, step: Option<&str>) -> Option<RampTrouble> {
         let has_queue = self.passed().next_back().is_some_and(|level| self.has_queue(level));
         match self.problem() {
-            Some(Problem::Threshold(_) | Problem::Unanswered | Problem::BusyVus) => RampEnd::Limit,
-            Some(Problem::Outage) => RampEnd::Outage,
-            Some(Problem::Generator) => RampEnd::Generator,
-            Some(Problem::Missing(_)) => RampEnd::MissingLoad,
-            None if is_capped && has_queue && self.has_growing_queue() => RampEnd::Limit,
-            None if is_capped && self.has_rising_errors() => RampEnd::Limit,
-            None => RampEnd::NotReached,
+            Some(problem) => {
+                Some(problem.trouble(step.filter(|_| self.result.summary.steps.len() > 1)))
+            }
+            None if is_capped && self.has_rising_errors() => Some(RampTrouble::Refusals),
+            None if is_capped && has_queue && self.has_growing_queue() => {
+                Some(RampTrouble::Backlog)
+            }
+            None => None,
         }
     }
 
@@ -383,6 +427,10 @@ impl<'a> EvaluatedRamp<'a> {
             return Some(holds);
         }
 
+        if !self.calm_periods().any(|period| period.has_pauses(self.result)) {
+            return None;
+        }
+
         let mut users = 0.0;
         for (workflow, rate) in self.workflow_loads(holds, reached_ms) {
             let usual = self.usual_iteration_seconds(workflow, reached_ms)?;
@@ -412,10 +460,10 @@ impl<'a> EvaluatedRamp<'a> {
     }
 
     /// The load that has failed, if it lies so far above `holds` that the limit is only a range.
-    fn coarse_bound(&self, holds: Option<f64>) -> Option<f64> {
+    fn upper_bound(&self, holds: f64) -> Option<f64> {
         let failed = self.above.first().filter(|level| level.is_overloaded())?;
         let end_load = self.curve.at(failed.period.points.last()?.middle_ms());
-        (end_load > holds? * COARSE_FROM).then_some(end_load)
+        (end_load > holds * COARSE_FROM).then_some(end_load)
     }
 
     /// The command that searches up to the highest rate of this ramp.

@@ -320,3 +320,29 @@ fn has_many_late_starts(point: &Point) -> bool {
 pub(crate) fn share_of(time: Duration, all: Duration) -> f64 {
     (time.as_secs_f64() / all.as_secs_f64().max(1e-3)).min(1.0)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::incidents::tests::{add_lag, responding};
+
+    #[test]
+    fn a_short_lag_affects_an_arrival_rate_but_not_looping_vus() {
+        let mut result = responding(30, |_| ("", 80));
+        add_lag(&mut result.series, 44);
+        let stats = hyperscale_results::PeriodStats::of(&result.series).stats;
+        let looping = crate::sample::plan(
+            "
+workflows:
+  main:
+    load: { vus: 5, duration: 30s }
+    steps:
+      - get: http://127.0.0.1/
+",
+        );
+
+        let affects = |plan| GeneratorSaturation::default().affects_results(plan, &stats);
+
+        assert!(affects(&result.plan) && !affects(&looping));
+    }
+}

@@ -4,8 +4,8 @@ use hyperscale_metrics::{PhaseTotals, SlowRequest};
 use hyperscale_plan::{Observe, Plan};
 use hyperscale_results::{SlowView, TimingChange, micros, millis, server_timing};
 
-/// Minimum fraction of a time that a phase must explain to be mentioned.
-pub(crate) const NAMED_FROM: f64 = 0.2;
+/// Minimum fraction of a time that a part must explain to be mentioned.
+const NAMED_FROM: f64 = 0.15;
 /// Maximum number of server timings or metrics in one claim.
 pub(crate) const NAMED_MAX: usize = 3;
 /// Parts of `Server-Timing` are taken to overlap if their growth adds up to more than the total
@@ -40,8 +40,7 @@ pub(crate) fn explaining_timings(added_us: f64, mut parts: Vec<TimingChange>) ->
     parts.sort_by(|a, b| a.to_us.total_cmp(&b.to_us));
     let total = parts.iter().find(|part| part.name.eq_ignore_ascii_case("total"));
     let total_us = total.map_or(added_us, growth_us);
-    // A part is mentioned from 15 % of the added time, a little less than a phase needs.
-    let notable_us = added_us * NAMED_FROM * 0.75;
+    let notable_us = added_us * NAMED_FROM;
 
     let mut explained_us = 0.0;
     let mut selected = Vec::new();

@@ -50,7 +50,6 @@ pub(crate) fn target(random: &mut SplitMix, rare: f64) -> Target {
         workflows,
         steps,
         troubles: Vec::new(),
-        generator_lag: None,
         spread: random.between(0.02, 0.3),
         timing: random.pick(&[Timing::None, Timing::Flat, Timing::Nested, Timing::Nested]),
         think: 0.0,

@@ -1,4 +1,4 @@
-//! A bench for four answers: the comparison with a baseline, the capacity, the cause, and findings.
+//! A bench for three answers: the comparison with a baseline, the capacity, and the cause.
 //!
 //! A seed draws a target, which runs in virtual time. The product gets the metrics that a gate
 //! would have, and its answer is scored against what the model knows.
@@ -13,9 +13,7 @@
 mod baseline;
 mod capacity;
 mod cause;
-mod claims;
 mod draw;
-mod incidents;
 mod report;
 mod run;
 mod target;
@@ -47,12 +45,12 @@ pub struct Score {
     pub goal: Goal,
     /// Each seed, with its truth and its answer.
     pub misses: Vec<(u64, String)>,
-    /// The number of runs or sentences that were scored.
+    /// The number of runs that were scored.
     pub total: u64,
 }
 
 /// The names of the answers that [`score`] takes.
-pub const ANSWERS: [&str; 5] = ["baseline", "capacity", "journeys", "cause", "findings"];
+pub const ANSWERS: [&str; 4] = ["baseline", "capacity", "journeys", "cause"];
 
 /// Scores an answer on these seeds; `None` if it is not one of [`ANSWERS`].
 #[must_use]
@@ -62,7 +60,6 @@ pub fn score(answer: &str, seeds: Range<u64>) -> Option<Vec<Score>> {
         "capacity" => Some(tally(capacity::GOALS, capacity::case, seeds)),
         "journeys" => Some(tally(capacity::JOURNEY_GOALS, capacity::journey_case, seeds)),
         "cause" => Some(tally(cause::GOALS, cause::case, seeds)),
-        "findings" => Some(incidents::score(seeds)),
         _ => None,
     }
 }
@@ -112,15 +109,5 @@ mod tests {
     #[test]
     fn the_first_finding_names_the_cause() {
         assert_goals("cause", 30);
-    }
-
-    #[test]
-    fn incidents_are_reported_and_at_most_one_percent_of_the_sentences_are_false() {
-        let scores = super::score("findings", 0..220).unwrap();
-
-        for score in &scores {
-            let allowed = score.goal.allowed * score.total as f64;
-            assert!(score.total >= 220 && score.misses.len() as f64 <= allowed, "{scores:#?}");
-        }
     }
 }

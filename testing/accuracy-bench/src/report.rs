@@ -17,7 +17,7 @@ use hyperscale_results::{
 };
 
 use crate::run::{Iteration, Log, Request, TIMEOUT};
-use crate::target::{REFUSED, Target};
+use crate::target::Target;
 
 /// The name of the metric that each iteration records.
 pub(crate) const CUSTOM: &str = "items_scanned";
@@ -91,9 +91,6 @@ fn count(recorder: &mut Recorder, target: &Target, counted: &Counted<'_>) {
     match counted {
         Counted::Start(request) => {
             recorder.start(StepIndex(request.step as u16), None);
-            if target.generator_lag.is_some() {
-                recorder.lag(time(request.response.lag));
-            }
         }
         Counted::End(request @ Request { step, response, .. }) => {
             let (index, latency) = (StepIndex(*step as u16), time(request.seconds()));
@@ -101,14 +98,11 @@ fn count(recorder: &mut Recorder, target: &Target, counted: &Counted<'_>) {
             let outcome = match status {
                 None => Outcome::Timeout,
                 Some(200) => Outcome::Ok,
-                Some(REFUSED) => Outcome::Connect,
                 Some(429) => Outcome::Http4xx,
                 Some(_) => Outcome::Http5xx,
             };
-            let status = status.filter(|status| *status != REFUSED);
-            let delay = time(response.lag);
             let (first_byte, connect, tls) = (None, None, None);
-            let (service_time, bytes_in, bytes_out) = (latency.saturating_sub(delay), 1_000, 100);
+            let (service_time, bytes_in, bytes_out) = (latency, 1_000, 100);
             let sample = Sample {
                 outcome,
                 status,
@@ -124,10 +118,7 @@ fn count(recorder: &mut Recorder, target: &Target, counted: &Counted<'_>) {
             recorder.check(CheckIndex(index.0), !response.is_wrong);
             let timings = status.map(|_| target.timings(response)).unwrap_or_default();
             recorder.update_phases(index, None, |spent| {
-                spent.record(
-                    &Phases { delay, wait: service_time, ..Phases::default() },
-                    status.is_some(),
-                );
+                spent.record(&Phases { wait: service_time, ..Phases::default() }, status.is_some());
                 timings.iter().for_each(|(name, it)| spent.record_server(name, time(it.max(0.0))));
             });
         }

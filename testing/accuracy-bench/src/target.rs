@@ -19,16 +19,6 @@ pub(crate) const UNRELATED: [&str; 7] = [
     "batch_jobs_running",
 ];
 
-/// The status that stands for a refused connection.
-pub(crate) const REFUSED: u16 = 0;
-
-/// A busy load generator, which sends each request late by `seconds` from the time `from` on.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct GeneratorLag {
-    pub(crate) from: f64,
-    pub(crate) seconds: f64,
-}
-
 /// A kind of request.
 #[derive(Debug, Clone)]
 pub(crate) struct Step {
@@ -64,8 +54,6 @@ pub(crate) enum Mechanism {
     Leak { growth: f64 },
     /// A dependency is slower by `extra`.
     Slow { extra: f64 },
-    /// For `seconds`, a fraction of the requests fails at once with a status.
-    Errors { status: u16, fraction: f64, seconds: f64 },
 }
 
 /// A mechanism in a target.
@@ -93,11 +81,9 @@ impl Mechanism {
         match self {
             Self::Pool { free_at, hold, .. } => free_at.len() as f64 / hold,
             Self::Limiter { rate, .. } | Self::Queue { drain: rate, .. } => *rate,
-            Self::Cold { .. }
-            | Self::Pause { .. }
-            | Self::Leak { .. }
-            | Self::Slow { .. }
-            | Self::Errors { .. } => f64::INFINITY,
+            Self::Cold { .. } | Self::Pause { .. } | Self::Leak { .. } | Self::Slow { .. } => {
+                f64::INFINITY
+            }
         }
     }
 }
@@ -154,7 +140,6 @@ impl Trouble {
             Mechanism::Pause { seconds } => ((*seconds - age).max(0.0), 0.0),
             Mechanism::Leak { growth } => (*growth * age * speed, 0.0),
             Mechanism::Slow { extra } => (*extra * speed, 0.0),
-            Mechanism::Errors { .. } => (0.0, 0.0),
         };
         self.last.1 = delay;
         Some((delay, held))
@@ -172,8 +157,7 @@ impl Trouble {
             Mechanism::Cold { .. }
             | Mechanism::Pause { .. }
             | Mechanism::Leak { .. }
-            | Mechanism::Slow { .. }
-            | Mechanism::Errors { .. } => 0.001 + self.last.1,
+            | Mechanism::Slow { .. } => 0.001 + self.last.1,
         }
     }
 }
@@ -186,8 +170,6 @@ pub(crate) struct Response {
     pub(crate) is_wrong: bool,
     /// The delay of each trouble.
     pub(crate) delays: Vec<f64>,
-    /// The part of `seconds` that passed before the generator sent the request.
-    pub(crate) lag: f64,
 }
 
 /// What a target says about itself.
@@ -206,7 +188,6 @@ pub(crate) struct Target {
     pub(crate) workflows: Vec<f64>,
     pub(crate) steps: Vec<Step>,
     pub(crate) troubles: Vec<Trouble>,
-    pub(crate) generator_lag: Option<GeneratorLag>,
     /// The deviation of the logarithm of each piece of work.
     pub(crate) spread: f64,
     pub(crate) timing: Timing,
@@ -233,12 +214,9 @@ impl Target {
     pub(crate) fn serve(&mut self, step: usize) -> Response {
         let Step { time, tail, fails, is_wrong, .. } = self.steps[step];
         let (mood, tail) = (self.mood.exp(), if self.random.chance(tail.0) { tail.1 } else { 1.0 });
-        let lag =
-            self.generator_lag.filter(|lag| lag.from <= self.now).map_or(0.0, |lag| lag.seconds);
         let mut response = Response {
             status: if self.random.chance(fails) { 500 } else { 200 },
-            seconds: lag + time * tail * mood * self.noise(),
-            lag,
+            seconds: time * tail * mood * self.noise(),
             is_wrong: self.random.chance(is_wrong),
             delays: vec![0.0; self.troubles.len()],
         };
@@ -248,18 +226,12 @@ impl Target {
             if trouble.step.is_some_and(|own| own != step) {
                 continue;
             }
-            if let Mechanism::Errors { status, fraction, seconds } = trouble.mechanism
-                && (trouble.from..trouble.from + seconds).contains(&self.now)
-                && self.random.chance(fraction)
-            {
-                return Response { status, seconds: lag + 0.002, ..response };
-            }
             match trouble.meet(self.now, speed) {
                 Some((wait, held)) => {
                     *delay = wait;
                     response.seconds += wait + held;
                 }
-                None => return Response { status: 429, seconds: lag + 0.002, ..response },
+                None => return Response { status: 429, seconds: 0.002, ..response },
             }
         }
         response
@@ -269,7 +241,7 @@ impl Target {
     pub(crate) fn timings(&self, response: &Response) -> Vec<(&'static str, f64)> {
         let names = self.troubles.iter().map(|it| it.names.0);
         let mut parts: Vec<_> = names.zip(response.delays.iter().copied()).collect();
-        let served = response.seconds - response.lag;
+        let served = response.seconds;
         let rest = served - response.delays.iter().sum::<f64>();
         parts.extend([("db", rest * 0.6), ("render", rest * 0.2)]);
         match self.timing {

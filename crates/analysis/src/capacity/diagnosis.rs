@@ -8,13 +8,13 @@
 use hyperscale_metrics::{Histogram, StepStats, TargetMetrics, Threshold};
 use hyperscale_plan::{Excess, HealthyStats, HealthyStepStats, Search};
 use hyperscale_results::{
-    Cause, Claim, JobResult, Latency, MetricChange, PeriodStats, is_about_failures,
-    mean_request_us, server_timing,
+    Cause, Claim, Clue, ErrorRate, JobResult, Latency, MetricChange, PeriodStats,
+    is_about_failures, mean_request_us, server_timing,
 };
 
 use crate::capacity::trend::Thirds;
-use crate::findings::claims::{error_rate, main_failure};
-use crate::findings::target_metrics::most_telling;
+use crate::incidents::main_failure;
+use crate::incidents::target_metrics::most_telling;
 use crate::period::known_success_latency;
 use crate::statistics::median;
 use crate::timings::{all_timings, explaining_timings_of_responses};
@@ -50,15 +50,14 @@ impl FailedTrial<'_> {
     /// metrics.
     pub(super) fn claims(&self) -> Vec<Claim> {
         let causes = &self.result.summary.causes;
-        let mut claims: Vec<Claim> =
-            causes.iter().map(|cause| Claim::Cause { cause: cause.clone() }).collect();
+        let mut claims: Vec<Claim> = causes.iter().cloned().map(Claim::of_cause).collect();
 
         let failing = self.failing_step();
         if let Some(NamedStep { name, stats }) = &failing {
             claims.push(Claim::TrialFailures {
                 trial_rate: self.rate,
                 step: name.clone(),
-                rate: error_rate(&stats.outcomes),
+                rate: ErrorRate { failed: stats.outcomes.failed(), ended: stats.outcomes.ended() },
                 failure: main_failure(stats),
             });
         }
@@ -76,7 +75,7 @@ impl FailedTrial<'_> {
 
         let metrics = most_telling(self.changed_metrics());
         if !causes.iter().any(Cause::is_bottleneck) && !metrics.is_empty() {
-            claims.push(Claim::ChangedMetrics { at_ms: None, metrics });
+            claims.push(Claim::Clue { clue: Clue::Metrics { metrics } });
         }
         claims
     }
@@ -224,13 +223,13 @@ impl FailedTrial<'_> {
         let mean_before =
             |part: &str| usual.and_then(|usual| usual.server_us.get(part)).copied().unwrap_or(0.0);
         let parts = all_timings(spent, mean_before);
-        let added_us = mean_request_us(spent)? - usual.map_or(0.0, |usual| usual.mean_us);
-        let grown = explaining_timings_of_responses(added_us, spent, parts);
+        let mean_us = mean_request_us(spent)?;
+        let added_us = mean_us - usual.map_or(0.0, |usual| usual.mean_us);
+        let timings = explaining_timings_of_responses(added_us, spent, parts);
 
-        let largest = grown.first()?;
-        Some(match usual {
-            Some(_) => Claim::TrialTimings { timings: grown },
-            None => Claim::TrialServerTime { name: largest.name.clone(), mean_us: largest.to_us },
+        (!timings.is_empty()).then(|| match usual {
+            Some(_) => Claim::Clue { clue: Clue::Timings { timings } },
+            None => Claim::ServerTime { step: step.name.clone(), mean_us, timings },
         })
     }
 

@@ -126,6 +126,7 @@ fn measure_trial(result: &JobResult, order: &Order, measured: &PeriodStats<'_>) 
     let summary = &result.summary;
     let latency = Latency::of(&measured.latency);
     let outcomes = measured.stats.outcomes();
+    let whole_trial = PeriodStats::of(&result.series);
 
     Trial {
         job: summary.job,
@@ -141,8 +142,9 @@ fn measure_trial(result: &JobResult, order: &Order, measured: &PeriodStats<'_>) 
         // The load is steady once most of the first iterations have reached their last step.
         settles_s: iteration_seconds(result, 90.0),
         // A trial starts single tasks, whose duration says nothing about the pace of a user.
-        iteration_s: mean_iteration_seconds(result, &PeriodStats::of(&result.series))
-            .filter(|_| !result.plan.policies.iterations_are_tasks),
+        iteration_s: mean_iteration_seconds(result, &whole_trial).filter(|_| {
+            !result.plan.policies.iterations_are_tasks && whole_trial.has_pauses(result)
+        }),
         took_s: Duration::from_millis(summary.waited_ms + summary.run_ms()).as_secs_f64(),
         broke: Vec::new(),
         excess: None,

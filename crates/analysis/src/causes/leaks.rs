@@ -6,9 +6,10 @@
 use std::ops::Range;
 
 use hyperscale_metrics::{Aggregate, Measure, ObservedServer, ServerSeries, Unit};
-use hyperscale_results::{StageView, amount, length};
+use hyperscale_results::{amount, length};
 
 use super::{Cause, CauseKind, Evidence, place_in_words};
+use crate::soak::steady_time;
 
 const PARTS: usize = 4;
 const VALUES_MIN: usize = 3 * PARTS;
@@ -25,7 +26,7 @@ const LEAKS_MAX: usize = 2;
 impl Evidence<'_> {
     /// The servers whose memory has grown the most. A host is named only if no process is.
     pub(super) fn leaks(&self, load_ms: &Range<u64>) -> Vec<Cause> {
-        let Some(steady_ms) = self.steady_time(load_ms) else { return Vec::new() };
+        let Some(steady_ms) = steady_time(&self.result.summary, load_ms) else { return Vec::new() };
 
         let mut leaks = Vec::new();
         for server in &self.metrics.servers {
@@ -42,24 +43,6 @@ impl Evidence<'_> {
         }
         leaks.sort_by(|a, b| b.bytes.total_cmp(&a.bytes));
         leaks.into_iter().take(LEAKS_MAX).map(|leak| leak.cause).collect()
-    }
-
-    /// The longest job time in which the planned load was constant and above zero.
-    fn steady_time(&self, load_ms: &Range<u64>) -> Option<Range<u64>> {
-        let summary = &self.result.summary;
-        if summary.stages.is_empty() {
-            return Some(load_ms.clone());
-        }
-
-        let is_steady = |stage: &&StageView| {
-            let mut loads = stage.vus.iter().chain(&stage.rate);
-            stage.requests > 0 && loads.all(|load| (load.to - load.from).abs() <= 0.05 * load.from)
-        };
-        let times = summary.stages.iter().filter(is_steady).map(|stage| {
-            let [from, to] = [stage.from_ms, stage.to_ms].map(|ms| summary.load_started_ms + ms);
-            from.max(load_ms.start)..to.min(load_ms.end)
-        });
-        times.max_by_key(|time| time.end.saturating_sub(time.start))
     }
 
     fn leak(

@@ -118,7 +118,11 @@ impl Evidence<'_> {
 
         let claim = limit.claim.replace("{}", &place_in_words(server, series));
         let queue = self.pool_queue(server, series).unwrap_or_default();
-        let text = format!("{}, {claim}: {} {change}{queue}.", self.when(), limit.noun);
+        let text = format!(
+            "{}, {claim}: {} {change}{queue}.",
+            self.since(series, limit.full_from),
+            limit.noun
+        );
         Some(Cause::new(CauseKind::Resource, server, &series.name, text))
     }
 
@@ -132,12 +136,13 @@ impl Evidence<'_> {
             _ => times.median(series),
         };
 
-        let was_full_at_lower_load = self.normal.as_ref().is_some_and(|normal| {
-            normal.throughput < LOWER_LOAD * self.strained.throughput
+        // Under a steady load, a resource that was already full does not explain why the target got worse.
+        let is_steady = self.result.summary.stages.len() < 2;
+        let was_full_before = self.normal.as_ref().is_some_and(|normal| {
+            (is_steady || normal.throughput < LOWER_LOAD * self.strained.throughput)
                 && level_in(normal).is_some_and(|level| level >= limit.full_from)
         });
-        level_in(&self.strained)
-            .filter(|level| *level >= limit.full_from && !was_full_at_lower_load)
+        level_in(&self.strained).filter(|level| *level >= limit.full_from && !was_full_before)
     }
 
     /// A clause about the requests that have waited for a pool.
@@ -168,7 +173,7 @@ impl Evidence<'_> {
         let service = series.part().map_or("other services".to_owned(), |part| format!("`{part}`"));
         let text = format!(
             "{}, the calls from {} to {service} were slow: their mean went from {} to {}.",
-            self.when(),
+            self.meanwhile(),
             in_words(server),
             us(before * 1e6),
             us(during * 1e6)
@@ -204,7 +209,7 @@ impl Evidence<'_> {
         let text = format!(
             "{}, requests queued in front of {}: it worked on about {active:.0} at once, and took only {} \
              for each. Check its number of workers or threads.",
-            self.when(),
+            self.meanwhile(),
             in_words(server),
             us(own_seconds * 1e6)
         );

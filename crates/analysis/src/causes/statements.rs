@@ -80,7 +80,7 @@ impl<'a> Evidence<'a> {
             statement.as_ref().map(|main| format!(", mostly in {}", statement_in_words(main.text)));
         let text = format!(
             "{}, {} of {} waited for locks on average{}.",
-            self.when(),
+            self.since(series, WAITING_SESSIONS_MIN),
             count_of(waiting, "session"),
             in_words(server),
             place.unwrap_or_default()
@@ -128,7 +128,7 @@ impl<'a> Evidence<'a> {
 
         let text = format!(
             "{}, {} was slow in {}: its mean went from {} to {}.",
-            self.when(),
+            self.meanwhile(),
             statement_in_words(statement.text),
             in_words(statement.server),
             us(before * 1e6),

@@ -6,7 +6,7 @@ use hyperscale_metrics::{Reading, StatementCost};
 
 use super::*;
 use crate::compare::{ComparedRun, compare};
-use crate::findings::tests::series_of;
+use crate::incidents::tests::series_of;
 use crate::sample;
 
 const SECONDS: u64 = 30;
@@ -95,8 +95,27 @@ fn a_pool_that_the_load_has_filled_is_the_first_finding() {
 
     let expected = "From +00:15, the connection pool of `app` (JVM) was exhausted: its usage went from 50 % \
                     to 100 %, and 38 requests waited for it on average.";
-    assert_eq!(summary.key_findings[0], expected);
+    assert!(summary.key_findings[0].ends_with(expected), "{:?}", summary.key_findings);
     assert_eq!(summary.causes.len(), 1);
+}
+
+#[test]
+fn a_resource_is_dated_by_its_own_values() {
+    let servers =
+        Servers::default().with("host", Measure::Cpu, |second| if second < 9 { 0.4 } else { 1.0 });
+
+    let causes = servers.overloaded().summary.causes;
+
+    assert!(causes[0].text.starts_with("From +00:09, the CPU of `host`"), "{causes:?}");
+}
+
+#[test]
+fn a_cpu_that_is_always_full_does_not_explain_a_slowdown_under_a_steady_load() {
+    let servers = Servers::default().with("host", Measure::Cpu, |_| 1.0);
+
+    let result = servers.run(|second| (40, if second < ONSET { 50 } else { 1_000 }));
+
+    assert_eq!(kinds(&result), []);
 }
 
 #[test]

@@ -97,6 +97,7 @@ impl FinishedRun<'_> {
             late_requests: record.outcomes().map(|end| end.late_requests).sum(),
             generator: self.generator(&totals),
             datacenters,
+            recipients: metrics.recipients.clone(),
             load_started_ms: millis(clock.origin()),
             waited_ms: millis(clock.test.idle_time(IdleCause::Waiting)),
             paused_ms: millis(clock.test.idle_time(IdleCause::Paused)),

@@ -6,11 +6,49 @@ use std::time::Duration;
 use hyperscale_metrics::{Histogram, LoadCause, StepStats};
 use hyperscale_plan::{Plan, Threshold};
 use hyperscale_results::{
-    IdleView, JobResult, PeriodStats, SeriesPoint, covers_step, is_about_failures, latency_limit,
-    metric_label, needs_whole_run,
+    IdleView, Incident, IncidentEnd, JobResult, LoadCurve, PeriodStats, SeriesPoint, covers_step,
+    is_about_failures, latency_limit, metric_label, needs_whole_run,
 };
+use hyperscale_wording::RampTrouble;
 
 use crate::period::PeriodRules;
+
+/// The requests this close to an episode are affected by it.
+const EPISODE_MARGIN_MS: u64 = 500;
+
+/// A time in which the target's trouble did not come from its load.
+pub(super) struct Interruption {
+    time_ms: Range<u64>,
+    /// The target did not recover while the load was as high.
+    is_final: bool,
+}
+
+impl Interruption {
+    pub(super) fn all(incidents: &[Incident], curve: &LoadCurve<'_>) -> Vec<Self> {
+        let mut interruptions = Vec::new();
+        for incident in incidents {
+            for (index, episode) in incident.episodes.iter().enumerate() {
+                let has_ended =
+                    incident.end == IncidentEnd::Recovered || index + 1 < incident.episodes.len();
+                // The end of the test may have cut the last of several regular episodes short.
+                let has_passed = (has_ended
+                    && curve.at(episode.to_ms) >= curve.at(episode.from_ms))
+                    || incident.period_ms.is_some();
+
+                if has_passed || incident.symptom.is_interruption() {
+                    let end_ms = if has_ended || has_passed {
+                        episode.to_ms + EPISODE_MARGIN_MS
+                    } else {
+                        u64::MAX
+                    };
+                    let time_ms = episode.from_ms.saturating_sub(EPISODE_MARGIN_MS)..end_ms;
+                    interruptions.push(Self { time_ms, is_final: !has_passed });
+                }
+            }
+        }
+        interruptions
+    }
+}
 
 /// The reason why a period of a ramp did not pass.
 pub(super) enum Problem {
@@ -18,8 +56,10 @@ pub(super) enum Problem {
     /// The requests without a response could have made a threshold fail.
     Unanswered,
     BusyVus,
-    /// The target was down, which says nothing about the load that it can take.
+    /// The target was down for good, which says nothing about the load that it can take.
     Outage,
+    /// The target had trouble from which it recovered without any relief.
+    Episode,
     /// The load generator was at its limit.
     Generator,
     /// The cluster did not send the load.
@@ -32,14 +72,18 @@ impl Problem {
         matches!(self, Self::Threshold(_) | Self::Unanswered | Self::BusyVus)
     }
 
-    pub(super) fn clause(&self) -> String {
+    /// `step` is the one that has failed first.
+    pub(super) fn trouble(&self, step: Option<&str>) -> RampTrouble {
         match self {
-            Self::Threshold(threshold) => format!("{} failed", metric_label(threshold)),
-            Self::Unanswered => "requests got no response".to_owned(),
-            Self::BusyVus => "all VUs were busy".to_owned(),
-            Self::Outage => "the target had an outage".to_owned(),
-            Self::Generator => "the load generator was the limit".to_owned(),
-            Self::Missing(cause) => format!("load is missing: {}", cause.description().sentence),
+            Self::Threshold(threshold) => RampTrouble::Threshold {
+                metric: metric_label(threshold),
+                step: step.map(str::to_owned),
+            },
+            Self::Unanswered => RampTrouble::Unanswered,
+            Self::BusyVus => RampTrouble::BusyVus,
+            Self::Outage | Self::Episode => RampTrouble::Outage,
+            Self::Generator => RampTrouble::Generator,
+            Self::Missing(cause) => RampTrouble::Missing(*cause),
         }
     }
 
@@ -54,7 +98,7 @@ impl Problem {
         let threshold = match self {
             Self::Threshold(threshold) => Some(&**threshold),
             Self::Unanswered | Self::BusyVus => None,
-            Self::Outage | Self::Generator | Self::Missing(_) => return None,
+            Self::Outage | Self::Episode | Self::Generator | Self::Missing(_) => return None,
         };
         // The harm that a step has done, in a unit that depends on the problem.
         let harm = |stats: &StepStats<Histogram>| match threshold {
@@ -100,7 +144,7 @@ pub(super) fn applicable_thresholds<'a>(
 pub(super) fn find_problem(
     result: &JobResult,
     period: &PeriodStats<'_>,
-    outages: &[Range<u64>],
+    interruptions: &[Interruption],
 ) -> Option<Problem> {
     // A gap is a time in which load was not sent, for example because a worker was lost.
     let overlapping = result.summary.gaps.iter().find(|gap| {
@@ -111,9 +155,11 @@ pub(super) fn find_problem(
         return Some(Problem::Missing(gap.cause));
     }
 
-    if outages.iter().any(|outage| outage.start < period.end_ms() && outage.end > period.start_ms())
-    {
-        return Some(Problem::Outage);
+    let overlapping = interruptions
+        .iter()
+        .filter(|it| it.time_ms.start < period.end_ms() && it.time_ms.end > period.start_ms());
+    if let Some(is_final) = overlapping.map(|interruption| interruption.is_final).max() {
+        return Some(if is_final { Problem::Outage } else { Problem::Episode });
     }
 
     // `unsent` counts the requests that the generator could not send. `dropped` counts the

@@ -1,8 +1,15 @@
 //! Tests of a ramp's limit, against targets with a known capacity. Each ramp rises to 200/s in 20 s,
 //! with the threshold `latency.p95 < 100ms`.
 
+use std::ops::Range;
+use std::time::Duration;
+
+use hyperscale_metrics::{Account, LoadCause};
+
 use super::*;
-use crate::findings::tests::{finish_iterations, run_of_iterations, series_of};
+use crate::incidents::tests::{
+    add_lag, finish_iterations, ramp_of, run, run_of_iterations, series_of,
+};
 
 /// The outcomes of the requests of one second.
 #[derive(Clone, Copy)]
@@ -37,7 +44,7 @@ fn ramp_against(serve: impl Fn(u64, u64) -> Served) -> JobResult {
 }
 
 fn limit_of(result: &JobResult) -> Ramp {
-    crate::ramp::find_ramp_limit(result, &result.series).unwrap()
+    ramp_of(result).unwrap()
 }
 
 #[test]
@@ -108,22 +115,80 @@ fn errors_that_happen_at_any_load_do_not_lower_the_limit() {
 
     let ramp = limit_of(&result);
 
-    assert_eq!(ramp.text, "Thresholds passed up to 195 iterations/s, the end of the ramp");
+    assert_eq!(ramp.text, "The target sustained 195 iterations/s, and the ramp went no higher");
 }
 
 #[test]
-fn an_outage_is_not_a_limit() {
-    for (outage, end) in [(8..12, RampEnd::NotReached), (12..20, RampEnd::Outage)] {
-        let result = ramp_against(|second, planned| {
+fn an_outage_is_not_a_limit_and_a_fatal_one_confirms_no_load() {
+    let during = |outage: Range<u64>| {
+        limit_of(&ramp_against(|second, planned| {
             let failures = if outage.contains(&second) { planned } else { 0 };
             Served { failures, ..Served::all(planned - failures) }
-        });
+        }))
+    };
 
-        let ramp = limit_of(&result);
+    let [brief, fatal] = [8..12, 12..20].map(during);
 
-        assert_eq!((ramp.ended, ramp.fails), (Some(end), None), "{ramp:?}");
-        assert!(ramp.text.contains("an outage"), "{ramp:?}");
+    assert_eq!((brief.ended, brief.fails), (Some(RampEnd::NotReached), None), "{brief:?}");
+    assert_eq!((fatal.ended, fatal.holds, fatal.fails), (Some(RampEnd::Outage), None, None));
+    assert!(
+        fatal.text.starts_with("At +00:12, at 120 iterations/s, the target had an outage"),
+        "{fatal:?}"
+    );
+}
+
+/// A ramp to 40/s in 20 s, which then holds for 40 s.
+fn ramp_and_hold(latency_ms: impl Fn(u64) -> u64) -> JobResult {
+    let mut result = run(|_| 0);
+    let load = "{ stages: [{ to: 40/s, over: 20s }, { hold: 40s }] }";
+    let plan = crate::sample::plan(&format!(
+        "workflows: {{ a: {{ load: {load}, steps: [get: 'http://127.0.0.1/'] }} }}"
+    ));
+    result.plan.workflows[0].load = plan.workflows[0].load.clone();
+
+    let requests = |second: u64| (2 * second + 1).min(40);
+    let mut series = series_of(60, |second| {
+        vec![(0, requests(second).try_into().unwrap(), vec![("", latency_ms(second))])]
+    });
+    for (point, second) in series.iter_mut().zip(0..) {
+        finish_iterations(&result, point, requests(second), 0.0);
     }
+    JobResult { series, ..result }
+}
+
+#[test]
+fn a_slowdown_late_in_the_hold_is_not_a_limit() {
+    let ramp = limit_of(&ramp_and_hold(|second| if second < 40 { 10 } else { 900 }));
+
+    assert_eq!((ramp.ended, ramp.holds, ramp.fails), (Some(RampEnd::Degraded), None, None));
+    assert!(
+        ramp.text.starts_with("At +00:40, after 20 s at 40.0 iterations/s, latency.p95 failed"),
+        "{ramp:?}"
+    );
+}
+
+#[test]
+fn a_leak_that_goes_on_in_the_hold_is_not_a_limit() {
+    let ramp = limit_of(&ramp_and_hold(|second| 10 + 7 * second));
+
+    assert_eq!((ramp.ended, ramp.holds), (Some(RampEnd::Degraded), None), "{ramp:?}");
+}
+
+#[test]
+fn a_slowdown_that_more_load_makes_no_worse_is_not_a_limit() {
+    let ramp = limit_of(&ramp_against(|second, planned| Served {
+        latency_ms: if second < 8 { 10 } else { 500 },
+        ..Served::all(planned)
+    }));
+
+    assert_eq!((ramp.ended, ramp.holds), (Some(RampEnd::Degraded), None), "{ramp:?}");
+}
+
+#[test]
+fn a_rate_without_pauses_has_no_users() {
+    let ramp = limit_of(&run_of_iterations(0.02, |_| 0));
+
+    assert_eq!((ramp.holds.is_some(), ramp.users), (true, None), "{ramp:?}");
 }
 
 #[test]
@@ -146,7 +211,7 @@ fn nothing_passes_without_the_users_thresholds() {
     let mut result = ramp_against(|_, planned| Served::all(planned));
     result.plan.thresholds.clear();
 
-    assert_eq!(crate::ramp::find_ramp_limit(&result, &result.series), None);
+    assert_eq!(ramp_of(&result), None);
 }
 
 #[test]
@@ -216,4 +281,105 @@ fn a_spike_that_passes_does_not_lower_the_request_rate() {
     let ramp = limit_of(&result);
 
     assert_eq!((ramp.holds, ramp.requests_per_second), (Some(30.0), Some(300.0)), "{ramp:?}");
+}
+
+#[test]
+fn a_growing_queue_ends_the_ramp_in_its_step() {
+    let ramp = limit_of(&run(|second| if second < 12 { 0 } else { 490 * (second - 11) }));
+
+    assert_eq!((ramp.holds, ramp.fails), (Some(115.0), Some(125.0)));
+    assert_eq!(
+        ramp.text,
+        "The target sustained 115 iterations/s; above that, latency.p95 failed, first in `browse/pay`"
+    );
+}
+
+#[test]
+fn a_slowdown_that_passes_and_a_small_lag_do_not_end_a_ramp() {
+    let slowed = run(|second| if (4..7).contains(&second) { 490 } else { 0 });
+    let mut late = run(|_| 0);
+    add_lag(&mut late.series, 50);
+
+    for result in [slowed, late] {
+        assert_eq!(
+            limit_of(&result).text,
+            "The target sustained 195 iterations/s, and the ramp went no higher"
+        );
+    }
+}
+
+#[test]
+fn a_busy_generator_is_not_taken_for_the_target() {
+    let mut result = run(|second| if second < 12 { 0 } else { 490 });
+    add_lag(&mut result.series[12..], 400);
+
+    let Ramp { fails, text, .. } = limit_of(&result);
+
+    assert!(
+        fails.is_none() && text.ends_with("above that, the load generator was the limit"),
+        "{text}"
+    );
+}
+
+#[test]
+fn a_ramp_blames_busy_vus_only_if_the_account_does() {
+    let text = |cause| {
+        let mut result = run(|_| 0);
+        result.series[12..].iter_mut().for_each(|point| point.stats.dropped = 50);
+        let account = Account { planned: 2_000, missing: vec![(cause, 400)], ..Account::default() };
+        result.summary.account = vec![hyperscale_results::AccountView::new(
+            &result.plan,
+            &result.plan.workflows[0],
+            &account,
+        )];
+        limit_of(&result).text
+    };
+
+    assert!(text(LoadCause::NoFreeVu).contains("above that, all VUs were busy"));
+    assert!(!text(LoadCause::RowsUsedUp).contains("busy"));
+}
+
+#[test]
+fn a_ramp_of_long_iterations_held_only_at_the_rate_that_their_last_step_got() {
+    let result = run_of_iterations(6.0, |second| if second < 12 { 0 } else { 490 * (second - 11) });
+
+    assert_eq!(limit_of(&result).holds, Some(55.0));
+}
+
+#[test]
+fn a_ramp_of_interrupted_iterations_has_not_failed_from_the_start() {
+    let ramps = [0, 490].map(|extra_ms| {
+        let mut result = run(|second| if second < 12 { 0 } else { extra_ms * (second - 11) });
+        result.series.iter_mut().for_each(|point| point.stats.series.clear());
+        let account = Account { planned: 2_000, done: 100, cut: 1_900, ..Account::default() };
+        result.summary.account = vec![hyperscale_results::AccountView::new(
+            &result.plan,
+            &result.plan.workflows[0],
+            &account,
+        )];
+        result.summary.duration_ms = 20_000;
+        limit_of(&result)
+    });
+
+    assert!(ramps.iter().all(|ramp| ramp.holds.is_none()));
+    assert_eq!(
+        ramps.map(|ramp| ramp.text),
+        [
+            "Iterations took too long for the ramp to confirm any load",
+            "The ramp confirmed no load; at 125 iterations/s, \
+             latency.p95 failed, first in `browse/pay`",
+        ]
+    );
+}
+
+#[test]
+fn a_ramp_that_waited_is_judged_in_the_time_of_its_test() {
+    let mut result = run(|second| if second < 12 { 0 } else { 490 * (second - 11) });
+    result.plan.thresholds[0].during = Some((Duration::from_secs(14), Duration::from_secs(20)));
+    result.series.iter_mut().for_each(|point| point.at_ms += 30_000);
+    result.workflow_starts_ms = vec![Some(30_000)];
+    let cause = hyperscale_plan::IdleCause::Waiting;
+    result.idle = vec![hyperscale_results::IdleView { from_ms: 0, to_ms: 30_000, cause }];
+
+    assert_eq!(limit_of(&result).fails, Some(145.0));
 }

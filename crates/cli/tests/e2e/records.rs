@@ -79,6 +79,6 @@ fn a_record_of_format_1_is_judged_and_is_no_place_for_an_output() {
     world.run(["results", "run.record", "--out", "json=run.record"]).refuses(104, &["overwrite"]);
 
     let summary = read_json(&world.path("summary.json"));
-    assert_eq!(summary["claims"][0]["kind"], "outage");
+    assert_eq!(summary["claims"][0]["kind"], "incident");
     assert_eq!(summary["totals"]["requests"], 400);
 }

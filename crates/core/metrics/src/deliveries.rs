@@ -65,6 +65,15 @@ pub enum Audience {
     Exactly(u32),
 }
 
+/// How many VUs a message has reached, on average over those that arrived.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Reach {
+    /// The VUs that received it.
+    pub recipients: f64,
+    /// The VUs that were listening when it was sent, without its sender.
+    pub listeners: f64,
+}
+
 impl DeliveryLog {
     /// The size of the sample. A loss of 0.5 % goes unnoticed in fewer than 1 of 100 tests.
     pub const MESSAGES_MAX: usize = 1_024;
@@ -83,6 +92,29 @@ impl DeliveryLog {
                 self.messages.truncate(Self::MESSAGES_MAX);
             }
         }
+    }
+
+    /// The reach of the sampled messages, if any has arrived.
+    #[must_use]
+    pub fn reach(&self) -> Option<Reach> {
+        let mut total = Reach { recipients: 0.0, listeners: 0.0 };
+        let mut count = 0.0;
+        for (_, message) in self.messages.iter().filter(|(_, message)| message.arrivals > 0) {
+            let Some(sent) = message.sent else { continue };
+            total.recipients += f64::from(message.arrivals);
+            total.listeners += self.other_listeners(message, sent).max(message.arrivals.into());
+            count += 1.0;
+        }
+        (count > 0.0).then(|| Reach {
+            recipients: total.recipients / count,
+            listeners: total.listeners / count,
+        })
+    }
+
+    /// The number of listeners when a message was sent, without its sender.
+    #[expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
+    fn other_listeners(&self, message: &TrackedMessage, sent: SentMessage) -> f64 {
+        self.listeners.count_at(sent.at) as f64 - f64::from(message.sender_listens)
     }
 
     pub(crate) fn merge(&mut self, other: &Self) {

@@ -24,11 +24,13 @@ extern crate self as hyperscale_results;
 
 mod account;
 mod annotations;
+mod answers;
 mod breakdown;
 mod brief;
 mod charts;
 mod claim;
 mod client_verdict;
+mod clue;
 mod comparison;
 mod conclusion;
 mod connections;
@@ -37,6 +39,7 @@ mod errors;
 mod format;
 mod generator;
 mod idle;
+mod incident;
 mod live;
 mod load_curve;
 mod load_limit;
@@ -69,6 +72,7 @@ pub use crate::account::{
     account_sentences, counts_as_missing, percent,
 };
 pub use crate::annotations::{Annotation, AnnotationContent, RunOutcome, notes_as_events};
+pub use crate::answers::{Soak, SoakPeriod, Spike, SpikeOutcome};
 pub use crate::breakdown::{
     ServerTiming, SlowView, mean_request_us, micros, phases_us, server_timing,
 };
@@ -78,12 +82,9 @@ pub use crate::charts::{
     ChartDatacenter, ChartLoad, ChartPlan, ChartStep, ChartWindow, Charts, Limit, LoadUnit,
     PlannedStep, Share, metrics_over_time,
 };
-pub use crate::claim::{
-    Blip, Claim, ClaimSubject, ErrorRate, KEY_FINDINGS_MAX, Level, LoadRange, LoadScale,
-    MainFailure, MetricChange, OutageEnd, OutageForm, Phase, PhaseGrowth, RiseEvidence,
-    TimingChange,
-};
+pub use crate::claim::{Claim, KEY_FINDINGS_MAX};
 pub use crate::client_verdict::{ClientPart, ClientVerdict};
+pub use crate::clue::{Clue, ErrorRate, MainFailure, MetricChange, Phase, TimingChange};
 pub use crate::comparison::{
     Change, Comparison, ComparisonOutcome, Interval, Mismatch, MismatchKind, short_percent,
     signed_percent,
@@ -97,11 +98,12 @@ pub use crate::format::{
 };
 pub use crate::generator::GeneratorView;
 pub use crate::idle::{DatacenterSkew, IdleView, workflows_without_requests};
+pub use crate::incident::{Episode, Incident, IncidentEnd, LatencyRise, Symptom};
 pub use crate::live::{
     CurrentStats, ExampleView, LiveStep, LiveView, ScaleView, in_flight, live_rate,
 };
 pub use crate::load_curve::LoadCurve;
-pub use crate::load_limit::{Bottleneck, Capacity, Ramp, RampEnd, RampUnit};
+pub use crate::load_limit::{Bottleneck, Capacity, LoadScale, Ramp, RampEnd, RampUnit};
 pub use crate::number::{millis, nine_digits};
 pub use crate::objection::{FailureSubject, Failures, Objection};
 pub use crate::period::{PeriodStats, iteration_seconds, mean_iteration_seconds};
@@ -127,7 +129,7 @@ pub use crate::threshold::{
     latency_limit, metric_label, metric_source, needs_whole_run, threshold_label, threshold_scope,
 };
 pub use crate::totals::{Latency, MetricSummary, Totals};
-pub use crate::views::{DatacenterFigures, GapView, RowsView};
+pub use crate::views::{DatacenterFigures, GapView, Recipients, RowsView};
 pub use crate::workers::WorkerSummary;
 
 /// Reports do not mention a shorter time without load.

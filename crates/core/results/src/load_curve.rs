@@ -5,8 +5,7 @@ use std::time::Duration;
 use hyperscale_model::WorkflowIndex;
 use hyperscale_plan::{Load, LoadKind, PlannedLoad, Split};
 
-use crate::claim::LoadScale;
-use crate::load_limit::RampUnit;
+use crate::load_limit::{LoadScale, RampUnit};
 use crate::number::millis;
 use crate::period::{PeriodStats, iteration_seconds};
 use crate::result::{JobResult, SeriesPoint};
@@ -117,14 +116,6 @@ impl<'a> LoadCurve<'a> {
         earlier_ms: u64,
     ) -> f64 {
         Self { workflow: Some(workflow.0.into()), ..*self }.exact_mean_load(period, earlier_ms)
-    }
-
-    /// The mean load of a period. If the load jumps in it, only the time after the last jump counts.
-    pub fn load_after_jumps(&self, period: &PeriodStats<'_>) -> f64 {
-        let last_ms = period.points.last().map_or(0, SeriesPoint::middle_ms);
-        let jump_ms = self.jumps_ms().into_iter().rfind(|at| *at <= last_ms).unwrap_or(0);
-        let first = period.points.partition_point(|point| point.middle_ms() < jump_ms);
-        self.mean_load(&PeriodStats::of(&period.points[first..]), 0)
     }
 
     /// The mean load of a period, shifted back by `earlier_ms`, and rounded for display. A VU that

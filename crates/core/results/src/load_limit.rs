@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 pub struct Ramp {
     /// The unit of the loads.
     pub unit: RampUnit,
-    /// The highest load at which the thresholds passed; null if no load is known to pass.
+    /// The highest load at which the thresholds passed. It is null if no load is known to pass, and
+    /// if the target has failed for another reason than its load.
     pub holds: Option<f64>,
     /// The same load in the unit of the charts, which can be requests per second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -20,7 +21,7 @@ pub struct Ramp {
     /// What has ended the evaluation. This and the next fields are absent in earlier results.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<RampEnd>,
-    /// The number of concurrent users at `holds`.
+    /// The number of concurrent users at `holds`, if the test has looping VUs or pauses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub users: Option<f64>,
     /// The successful requests per second at `holds`.
@@ -29,6 +30,9 @@ pub struct Ramp {
     /// The job time at which the ramp reached `holds`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reached_ms: Option<u64>,
+    /// The limit lies between `holds` and this load, if the ramp was too steep to tell more.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upper_bound: Option<f64>,
     /// The step that failed first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<String>,
@@ -50,10 +54,24 @@ pub enum RampEnd {
     NotReached,
     /// The target went down, and did not recover in time.
     Outage,
+    /// The target got worse with time, and not with its load.
+    Degraded,
     /// The load generator was at its limit.
     Generator,
     /// The cluster did not send the load.
     MissingLoad,
+}
+
+/// What the load of a ramp counts.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
+pub struct LoadScale {
+    /// The unit of the load.
+    pub unit: RampUnit,
+    /// True if an iteration can have several requests.
+    pub has_several_steps: bool,
+    /// True if it is the sum of several workflows.
+    pub is_total: bool,
 }
 
 /// The unit of a ramp's load.
@@ -73,7 +91,8 @@ pub enum RampUnit {
 pub struct Capacity {
     /// The rate that the target holds: a margin below the highest that passed.
     pub holds: Option<f64>,
-    /// The mean number of concurrent users at that rate; absent if it is unknown.
+    /// The mean number of concurrent users at that rate; absent if it is unknown, or if the test has
+    /// no pauses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub users: Option<f64>,
     /// The requests per second at that rate; absent if they are unknown.

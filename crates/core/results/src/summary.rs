@@ -12,6 +12,7 @@ use hyperscale_plan::{Action, Plan, Step, TimeBase, walk};
 use serde::{Deserialize, Serialize};
 
 use crate::account::AccountView;
+use crate::answers::{Soak, Spike};
 use crate::breakdown::{phases_us, server_timing};
 use crate::claim::Claim;
 use crate::client_verdict::ClientPart;
@@ -24,13 +25,13 @@ use crate::number::millis;
 use crate::objection::Objection;
 use crate::servers::{Cause, ServerSummary};
 use crate::stages::StageView;
-use crate::standard_metrics::is_standard_metric;
+use crate::standard_metrics::has_own_series;
 use crate::status::RunStatus;
 use crate::step_summary::StepSummary;
 use crate::tested::EffectiveTest;
 use crate::threshold::ThresholdView;
 use crate::totals::{Latency, MetricSummary, Totals};
-use crate::views::{DatacenterFigures, GapView, RowsView};
+use crate::views::{DatacenterFigures, GapView, Recipients, RowsView};
 use crate::workers::WorkerSummary;
 
 /// The version of [`Summary`]'s layout.
@@ -154,6 +155,9 @@ pub struct Summary {
     /// Each metric, and each of its series if a custom metric has several.
     #[serde(default)]
     pub metrics: Vec<MetricSummary>,
+    /// The reach of messages, if a threshold is about their delivery.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recipients: Vec<Recipients>,
     /// Final state of each threshold.
     pub thresholds: Vec<ThresholdView>,
     /// Health of the load generator.
@@ -164,6 +168,12 @@ pub struct Summary {
     /// The load up to which the thresholds passed, if the load is a ramp.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ramp: Option<Ramp>,
+    /// Whether the target has survived, if the load is a spike.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spike: Option<Spike>,
+    /// The first and the last period, if the load is long and steady.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub soak: Option<Soak>,
     /// What the run has shown about its target. Absent in results before 0.4.0.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub claims: Vec<Claim>,
@@ -179,7 +189,7 @@ pub struct Summary {
     /// The servers whose metrics were read, with the statements of databases.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub servers: Vec<ServerSummary>,
-    /// The resources and statements that limit the target. `findings` begins with their texts.
+    /// The resources and statements that limit the target. `findings` includes their texts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub causes: Vec<Cause>,
     /// Reasons for missing metrics of the target.
@@ -191,7 +201,7 @@ pub struct Summary {
     /// The metrics that comparisons use, if the test has a warm-up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after_warmup: Option<AfterWarmup>,
-    /// The metrics that have a threshold and are not built in, each with its better direction.
+    /// The custom metrics and tagged requests that have a threshold, each with its better direction.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub judged_metrics: BTreeMap<String, Better>,
     /// The comparison with a baseline, if one was made.
@@ -382,6 +392,9 @@ impl Summary {
             apart: None,
             capacity: None,
             ramp: None,
+            spike: None,
+            soak: None,
+            recipients: Vec::new(),
             claims: Vec::new(),
             findings: Vec::new(),
             key_findings: Vec::new(),
@@ -516,14 +529,14 @@ pub fn checks_of(plan: &Plan, stats: &Stats<Histogram>) -> Vec<CheckSummary> {
     checks.chain(checks_of_scripts(stats)).collect()
 }
 
-/// For each custom metric that has a threshold, the direction in which it gets better. A comparison
-/// with a baseline covers these metrics.
+/// For each series that a threshold names and no step has, the direction in which it gets better. A
+/// comparison covers these series.
 fn better_directions(plan: &Plan) -> BTreeMap<String, Better> {
     use hyperscale_plan::Comparison::{Equal, Greater, GreaterEqual, Less, LessEqual, NotEqual};
 
     let mut directions = BTreeMap::new();
     for threshold in &plan.thresholds {
-        if is_standard_metric(plan, &threshold.metric) || threshold.is_about_servers() {
+        if !has_own_series(plan, threshold) {
             continue;
         }
 

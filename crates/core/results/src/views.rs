@@ -134,3 +134,15 @@ pub struct RowsView {
     /// Rows that a lost worker may or may not have used.
     pub possibly_sent: u64,
 }
+
+/// How many VUs have received each message, on average.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
+pub struct Recipients {
+    /// The metrics in which the receivers have recorded these messages.
+    pub metrics: Vec<String>,
+    /// The VUs that received a message.
+    pub per_message: f64,
+    /// The VUs that were listening when it was sent, without its sender.
+    pub listeners: f64,
+}

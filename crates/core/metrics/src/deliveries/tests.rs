@@ -180,3 +180,12 @@ fn rounded_listener_counts_do_not_depend_on_the_order_of_merging() {
     assert_eq!(few_first, many);
     assert_eq!(many.present_until(15_000, 10_000), 20_000);
 }
+
+#[test]
+fn a_broadcast_that_reaches_few_says_how_many_were_listening() {
+    let job = Job::default().listen(10, 0..10_000).send(OtherVus, 2_000..8_000, 1);
+    let mut log = job.receivers.clone();
+    log.merge(&job.senders);
+
+    assert_eq!(log.reach(), Some(super::Reach { recipients: 1.0, listeners: 9.0 }));
+}

@@ -131,8 +131,6 @@ impl<'a> DeliveryHistory<'a> {
         let mut first_delivered = BTreeMap::new();
         let mut widest = BTreeMap::new();
         let mut last_delivered = 0;
-        let mut arrivals = 0.0;
-        let mut listeners = 0.0;
 
         for (_, message) in &log.messages {
             let Some(sent) = message.sent else { continue };
@@ -146,12 +144,10 @@ impl<'a> DeliveryHistory<'a> {
                 if (own.arrivals, known.sent_at) > (known.arrivals, own.sent_at) {
                     *known = own;
                 }
-                arrivals += f64::from(message.arrivals);
-                listeners += other_listeners(log, message, sent).max(message.arrivals.into());
             }
         }
 
-        let reach = arrivals / f64::max(listeners, 1.0);
+        let reach = log.reach().map_or(0.0, |reach| reach.recipients / reach.listeners);
         Self { log, first_sent, first_delivered, last_delivered, reach, widest }
     }
 
@@ -174,7 +170,7 @@ impl<'a> DeliveryHistory<'a> {
             Audience::Subscribers if self.lacked_subscribers(sent) => return None,
             Audience::OtherVus if self.receivers_were_joining(sent) => return None,
             Audience::Subscribers | Audience::OtherVus => {
-                let receivers = self.reach * other_listeners(self.log, message, sent);
+                let receivers = self.reach * self.log.other_listeners(message, sent);
                 let needed = 1 + i64::from(message.sender_listens);
                 (receivers.max(1.0), listeners.present_until(sent.at, needed))
             }
@@ -218,9 +214,4 @@ impl<'a> DeliveryHistory<'a> {
 fn keep_earliest(times_by_route: &mut BTreeMap<u64, u64>, sent: SentMessage) {
     let earliest = times_by_route.entry(sent.route).or_insert(sent.at);
     *earliest = sent.at.min(*earliest);
-}
-
-/// The number of listeners when a message was sent, without its sender.
-fn other_listeners(log: &DeliveryLog, message: &TrackedMessage, sent: SentMessage) -> f64 {
-    log.listeners.count_at(sent.at) as f64 - f64::from(message.sender_listens)
 }

@@ -1,32 +1,26 @@
-//! The application's own metrics whose trend changed when a rise began. They are the only clue if no
-//! known resource has filled up.
+//! The application's own metrics whose trend changed when an incident began. They are the only clue if
+//! no known resource has filled up.
 //!
 //! Many metrics move all the time: with the clock, with the request rate, or with the number of
 //! requests so far. A metric is named only if none of these explains its values after the onset.
-//!
-//! A *rise* is a time in which the latency or the error rate of a step was high. Its `onset_ms`
-//! lasts from when the step left its normal level to the end of its first high interval, and its
-//! `normal_times_ms` are the earlier intervals at the normal level.
-
-#![expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
 
 use std::ops::Range;
 
 use hyperscale_metrics::{SeriesName, TargetMetrics};
 use hyperscale_results::{MetricChange, SeriesPoint};
 
-use super::rises::Rise;
+use crate::causes::IncidentTimes;
 use crate::statistics::median;
 use crate::timings::NAMED_MAX;
 
 /// Minimum number of values before and after the onset.
 const VALUES_MIN: usize = 3;
-/// How far the values during a rise must be from the expected ones.
+/// How far the values during an incident must be from the expected ones.
 const CLEAR_MARGIN: Margin = Margin { deviations: 4.0, fraction: 0.25 };
 /// The same for the values right after the onset, where a gradual change is still small.
 const EARLY_MARGIN: Margin = Margin { deviations: 2.0, fraction: 0.05 };
-/// The change must show within this time after the first high interval of the rise.
-const SHOWS_WITHIN_MS: u64 = 2_000;
+/// The change must show within this time after the start of the incident.
+const SHOWS_WITHIN_MS: u64 = 3_000;
 
 /// Words in the names of metrics that grow when requests compete for a resource.
 const CONTENTION_WORDS: [&str; 10] = [
@@ -65,7 +59,7 @@ const STANDARD_PREFIXES: [&str; 20] = [
     "http_server_",
     "http_request",
 ];
-/// Parts of the names of metrics that count open requests or time them, and so restate the rise.
+/// Parts of the names of metrics that count open requests or time them, and so restate the incident.
 const SYMPTOM_WORDS: [&str; 8] = [
     "in_flight",
     "inflight",
@@ -108,24 +102,20 @@ fn relative_size(change: &MetricChange) -> f64 {
     (change.to - change.from).abs() / (change.to.abs() + change.from.abs())
 }
 
-/// The metrics that changed their trend with a rise.
+/// The metrics that changed their trend with an incident.
 pub(super) fn changed_metrics(
     metrics: &TargetMetrics,
-    rise: &Rise,
+    IncidentTimes { normal_ms, high_ms }: &IncidentTimes,
     series: &[SeriesPoint],
 ) -> Vec<MetricChange> {
     let slots = Slots::new(metrics, series);
-    let early_end = slots.index(rise.onset_ms.end + SHOWS_WITHIN_MS.max(slots.length_ms)) as f64;
+    let early_end = slots.index(high_ms.start + SHOWS_WITHIN_MS.max(2 * slots.length_ms)) as f64;
 
     let changes = metrics.series.iter().filter_map(|(name, values)| {
-        let mut before: Vec<_> = rise
-            .normal_times_ms
-            .iter()
-            .flat_map(|time| slots.readings(values, time.clone()))
-            .collect();
-        // The last value may have been scraped after the change, so drop it if there are enough.
-        before.truncate(before.len().saturating_sub(1).max(VALUES_MIN));
-        let after: Vec<_> = slots.readings(values, rise.onset_ms.start..rise.end_ms()).collect();
+        // A gradual change begins before requests count as slow, so the last values are left out.
+        let mut before: Vec<_> = slots.readings(values, normal_ms.clone()).collect();
+        before.truncate((before.len() * 4 / 5).max(VALUES_MIN));
+        let after: Vec<_> = slots.readings(values, high_ms.clone()).collect();
         if before.len().min(after.len()) < VALUES_MIN {
             return None;
         }
@@ -223,7 +213,7 @@ fn mean(readings: &[Reading], of: impl Fn(&Reading) -> f64) -> f64 {
 }
 
 /// Whether the values `after` the onset lie above all trends of the values `before` it, or below
-/// all of them. The `early` values must already do so, or the change did not come with the rise.
+/// all of them. The `early` values must already do so, or the change did not come with the incident.
 fn leaves_all_trends(before: &[Reading], after: &[Reading], early: &[Reading]) -> bool {
     let recent_count = (before.len() / 3).max(VALUES_MIN);
     let recent = &before[before.len() - recent_count..];

@@ -1,0 +1,160 @@
+//! The story of an incident: what began when and where, what it cost, and how it ended.
+
+use hyperscale_results::{
+    Episode, Incident, IncidentEnd, LatencyRise, Symptom, count, length, moment, pluralize, us,
+};
+
+use crate::claims::{clue_text, failure_clause};
+
+/// Maximum number of steps that a sentence names.
+const STEPS_NAMED_MAX: usize = 3;
+
+pub(crate) fn incident_text(incident: &Incident, load_started_ms: u64) -> String {
+    let story = Story { incident, load_started_ms };
+    let event = format!("{} in {}: {}.", story.opening(), names(&incident.steps), story.effects());
+    let advice = |seconds| format!("If that is expected, set `warmup: {seconds}s` to exclude it.");
+
+    let sentences = [
+        Some(event),
+        story.ending(),
+        incident.clue.as_ref().map(clue_text),
+        incident.warmup_s.map(advice),
+    ];
+    sentences.into_iter().flatten().collect::<Vec<_>>().join(" ")
+}
+
+struct Story<'a> {
+    incident: &'a Incident,
+    load_started_ms: u64,
+}
+
+impl Story<'_> {
+    fn moment(&self, job_ms: u64) -> String {
+        moment(job_ms, self.load_started_ms)
+    }
+
+    fn opening(&self) -> String {
+        let Incident { symptom, episodes, period_ms, is_at_start, .. } = self.incident;
+        let (Some(first), Some(last)) = (episodes.first(), episodes.last()) else {
+            return String::new();
+        };
+        let start = self.moment(first.from_ms);
+
+        if episodes.len() == 1 {
+            return match symptom {
+                Symptom::Outage => format!("Outage at {start}"),
+                Symptom::Stall => format!("Stall at {start}"),
+                Symptom::Errors if *is_at_start => "The start had errors".to_owned(),
+                Symptom::Errors => format!("Errors rose at {start}"),
+                Symptom::Slowdown if *is_at_start => "The start was slow".to_owned(),
+                Symptom::Slowdown => format!("Latency rose at {start}"),
+            };
+        }
+
+        let plural = match symptom {
+            Symptom::Outage => "outages",
+            Symptom::Stall => "stalls",
+            Symptom::Errors => "bursts of errors",
+            Symptom::Slowdown => "slowdowns",
+        };
+        let times = match period_ms {
+            Some(period_ms) => format!("every {} from {start} on", about(*period_ms)),
+            None => format!("the first at {start} and the last at {}", self.moment(last.from_ms)),
+        };
+        format!("{} {plural} {}, {times},", episodes.len(), lengths(episodes))
+    }
+
+    /// The slow, failed, and unanswered requests. The first clause also has the number of all.
+    fn effects(&self) -> String {
+        let Incident { symptom, requests, slow, failed, unanswered, latency, failure, .. } =
+            self.incident;
+
+        let mut effects = Vec::new();
+        if let Some(latency) = latency {
+            let verb = if *slow == 1 { "was" } else { "were" };
+            effects.push((*slow, format!("{verb} slow ({})", latency_clause(*latency))));
+        }
+        if let Some(failure) = failure {
+            let position = if matches!(symptom, Symptom::Outage | Symptom::Errors) {
+                0
+            } else {
+                effects.len()
+            };
+            effects.insert(position, (*failed, format!("failed, {}", failure_clause(failure))));
+        }
+        if *unanswered > 0 {
+            effects.push((*unanswered, "got no response".to_owned()));
+        }
+
+        let clauses =
+            effects.iter().enumerate().map(|(position, (affected, predicate))| match position {
+                0 => format!(
+                    "{} of {} {predicate}",
+                    count(*affected),
+                    pluralize(*requests, "request")
+                ),
+                _ => format!("{} {predicate}", count(*affected)),
+            });
+        clauses.collect::<Vec<_>>().join(", and ")
+    }
+
+    fn ending(&self) -> Option<String> {
+        match (self.incident.end, &self.incident.episodes[..]) {
+            (IncidentEnd::Recovered, [only]) => Some(format!(
+                "The target recovered at {}, after {}.",
+                self.moment(only.to_ms),
+                about(only.length_ms())
+            )),
+            (IncidentEnd::Lasted, [_]) => Some("That lasted until the end of the test.".to_owned()),
+            (IncidentEnd::Lasted, _) => Some("The test ended during the last one.".to_owned()),
+            (IncidentEnd::Recovered | IncidentEnd::Unknown, _) => None,
+        }
+    }
+}
+
+fn latency_clause(LatencyRise { percentile, normal_us, high_us }: LatencyRise) -> String {
+    if percentile == 100 {
+        format!("up to {}", us(high_us))
+    } else {
+        format!("p{percentile} {} instead of {}", us(high_us), us(normal_us))
+    }
+}
+
+/// The lengths of several episodes. The test may have cut the first and the last one short.
+fn lengths(episodes: &[Episode]) -> String {
+    let whole = if let [_, inner @ .., _] = episodes
+        && inner.len() > 1
+    {
+        inner
+    } else {
+        episodes
+    };
+    let shortest = whole.iter().map(|episode| episode.length_ms()).min().unwrap_or(0);
+    let longest = episodes.iter().map(|episode| episode.length_ms()).max().unwrap_or(0);
+
+    if longest * 2 <= shortest * 3 {
+        format!("of about {}", about(shortest.midpoint(longest)))
+    } else {
+        format!("of up to {}", about(longest))
+    }
+}
+
+/// A duration that is known only to about a second.
+pub(crate) fn about(millis: u64) -> String {
+    let seconds = ((millis + 500) / 1_000).max(1);
+    if seconds < 120 { format!("{seconds} s") } else { length(seconds * 1_000) }
+}
+
+/// Lists some steps, as in "`a`, `b`, `c` and 2 more steps".
+fn names(steps: &[String]) -> String {
+    let mut names: Vec<String> =
+        steps.iter().take(STEPS_NAMED_MAX).map(|step| format!("`{step}`")).collect();
+    if steps.len() > STEPS_NAMED_MAX {
+        names.push(pluralize((steps.len() - STEPS_NAMED_MAX) as u64, "more step"));
+    }
+
+    match names.split_last() {
+        Some((last, first)) if !first.is_empty() => format!("{} and {last}", first.join(", ")),
+        Some(_) | None => names.concat(),
+    }
+}
