@@ -112,10 +112,14 @@ function drawSlowest(run, all) {
  */
 export function targetValue(name, value) {
   if (value == null || !Number.isFinite(value)) return "–";
-  const isBytes = /^[^{]*_bytes/.test(name),
-    power = Math.min(4, Math.floor(Math.log10(Math.abs(value) || 1) / 3));
-  if (isBytes && power < 1) return `${+value.toPrecision(3)} B`;
-  if (isBytes || Math.abs(value) >= 1e5) return `${+digits(value / 1000 ** power)} ${" kMGT"[power]}${isBytes ? "B" : ""}`;
+  if (/^[^{]*_bytes/.test(name)) {
+    // These are the units of the terminal and of the findings.
+    const power = Math.min(4, Math.floor(Math.log2(Math.abs(value) || 1) / 10));
+    return power < 1 ? `${+value.toPrecision(3)} B` : `${+digits(value / 1024 ** power)} ${" KMGT"[power]}iB`;
+  }
+
+  const power = Math.min(4, Math.floor(Math.log10(Math.abs(value) || 1) / 3));
+  if (Math.abs(value) >= 1e5) return `${+digits(value / 1000 ** power)} ${" kMGT"[power]}`;
   return value.toLocaleString("en-US", { maximumSignificantDigits: 3 });
 }
 

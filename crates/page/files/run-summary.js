@@ -1,4 +1,4 @@
-// Renders the report's view model: the limit, key metrics, thresholds, warnings, findings and tables. The terminal renders the
+// Renders the report's view model: the answer, key metrics, thresholds, warnings, findings and tables. The terminal renders the
 // same model, so this module draws no conclusions of its own.
 
 import { DataTable } from "./data-table.js";
@@ -13,12 +13,12 @@ import { ErrorsSection } from "./run-errors.js";
 /** @typedef {{ label: string, value: string }} Item */
 /** @typedef {{ step: string, name: string, passed: number, failed: number }} Check */
 /** @typedef {{ state: "passed" | "failed" | "inconclusive", label: string, value: string, remark: string }} ThresholdRow */
-/** @typedef {{ title: string, details: string[], is_reached: boolean }} Limit */
+/** @typedef {{ title: string, details: string[], is_reached: boolean }} Answer */
 /**
  * The parts of `ReportView` (in the crate `report`) that follow the headline.
  * @typedef {{ tested: Item[], scope: string | null, key_metrics: Item[], totals: Item[], thresholds: ThresholdRow[], steps: Table,
  *   errors: Table, iteration_errors: Table, checks: Table, datacenters: Table, workers: Table, metrics: string[],
- *   warnings: string[], findings: string[], notes: string[], limit?: Limit | null, preparation?: Table, stages?: Table, statements?: Table,
+ *   warnings: string[], findings: string[], notes: string[], answer?: Answer | null, preparation?: Table, stages?: Table, statements?: Table,
  *   more_findings?: string[] }} Report
  */
 /**
@@ -71,7 +71,7 @@ export class RunSummary {
   update() {
     const { report, view } = this.run;
     show("effective", report.tested.map(({ label, value }) => [h("span", `${label}: `, h("code", value)), " "]));
-    drawLimit(report.limit);
+    drawAnswer(report.answer);
     show("key-metrics", itemList(report.key_metrics));
     show("statistics-scope", report.scope);
 
@@ -97,10 +97,10 @@ export class RunSummary {
   }
 }
 
-/** @param {Limit | null | undefined} limit */
-function drawLimit(limit) {
-  $("limit")?.toggleAttribute("hidden", !limit);
-  show("limit", limit && [h("h2", limit.title), h("p", coded(limit.details.join(" ")))]);
+/** @param {Answer | null | undefined} answer */
+function drawAnswer(answer) {
+  $("limit")?.toggleAttribute("hidden", !answer);
+  show("limit", answer && [h("h2", answer.title), h("p", coded(answer.details.join(" ")))]);
 }
 
 /**

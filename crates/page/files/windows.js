@@ -254,18 +254,18 @@ export class Windows {
   }
 }
 
-/** The parts of a run by planned load, in steps of `size`. While load falls, queues empty: another story. */
+/** The parts of a run by planned load, in steps of `size`. Below an earlier peak, the target may still work off a backlog. */
 export function byLoad(parts, size) {
   const loads = [];
-  let before = 0;
+  let peak = 0;
   for (const part of parts.filter(part => part.seconds)) {
     const load = part.load / part.seconds,
       i = Math.max(0, Math.ceil(load / size) - 1);
-    if (load > 0 && load >= before) {
+    if (load > 0 && load >= peak * 0.99) {
       loads[i] ??= Object.assign(new Figures(part.plan), { from: i * size, to: (i + 1) * size, x: (i + 0.5) * size });
       loads[i].join(part);
     }
-    before = load;
+    peak = Math.max(peak, load);
   }
   return loads.filter(Boolean);
 }

@@ -17,7 +17,7 @@ test("the charts mark the limit of the result, and no second one", () => {
 
 test("bytes have their unit, and large numbers no letter that reads as one", () => {
   const shown = [["heap_bytes", 2.99e9], ["heap_bytes", 512], ["rows", 2.99e9], ['rows{kind="in_bytes"}', 1234]];
-  assert.deepEqual(shown.map(([name, value]) => targetValue(name, value)), ["2.99 GB", "512 B", "2.99 G", "1,230"]);
+  assert.deepEqual(shown.map(([name, value]) => targetValue(name, value)), ["2.78 GiB", "512 B", "2.99 G", "1,230"]);
 });
 
 test("a trend has the completed runs of one test", () => {

@@ -75,6 +75,14 @@ test("responses after the end of the load belong to no load", () => {
   assert.deepEqual(byLoad(windows.parts(0, 4, 1), 5).map(({ to }) => to), [10, 20]);
 });
 
+test("the backlog after a spike belongs to no load", () => {
+  const windows = filled([10, 40, 10, 10].map((load, at) => ({ ...all[at], load })));
+
+  const loads = byLoad(windows.parts(0, 4, 1), 5);
+
+  assert.deepEqual(loads.map(({ to, seconds }) => [to, seconds]), [[10, 1], [40, 1]]);
+});
+
 test("long windows leave no empty parts, and a time without load does", () => {
   const store = filled([{ ...window(0), seconds: 10 }, { ...window(10), seconds: 10 }, window(20), window(21), window(24)]),
     parts = store.parts(4, 30, 2).map(({ from, to, seconds }) => [from, to, seconds]);

@@ -33,6 +33,7 @@ mod reports;
 mod schemas;
 mod script_steps;
 mod smoke;
+mod summaries;
 mod url_lists;
 mod verdicts;
 #[cfg(windows)]

@@ -136,7 +136,7 @@ fn is_about_exporter(metric: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use hyperscale_results::MetricChange;
+    use hyperscale_results::{Clue, MetricChange};
 
     use super::*;
 
@@ -152,7 +152,7 @@ mod tests {
         let series = expected.map(|(name, values)| (name.to_owned(), values.map(Some).into()));
         let metrics = TargetMetrics { series: series.into(), ..TargetMetrics::default() };
         let change = MetricChange { name: "process_open_fds".to_owned(), from: 1.0, to: 900.0 };
-        let claims = [Claim::ChangedMetrics { at_ms: None, metrics: vec![change] }];
+        let claims = [Claim::Clue { clue: Clue::Metrics { metrics: vec![change] } }];
 
         let ordered = OrderedCharts::of(&metrics, &claims);
 

@@ -10,6 +10,11 @@ use hyperscale_model::Verdict;
 use hyperscale_results::{AccountView, RunStatus, Summary, ToolExit, count, plain, pluralize};
 use serde::Serialize;
 
+use crate::view::thresholds::threshold_value;
+
+/// The headline names at most this many failed thresholds.
+const THRESHOLDS_NAMED_MAX: usize = 2;
+
 /// The verdict with its reason.
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct Headline {
@@ -142,7 +147,11 @@ fn failure_reason(summary: &Summary) -> String {
     }
 
     let all = pluralize(summary.thresholds.len() as u64, "threshold");
-    format!("{} of {all} failed", failures().count())
+    let mut named: Vec<String> = (failures().take(THRESHOLDS_NAMED_MAX))
+        .map(|threshold| format!("`{}` with {}", threshold.label(), threshold_value(threshold)))
+        .collect();
+    named.extend((failures().count() > THRESHOLDS_NAMED_MAX).then(|| "others".to_owned()));
+    format!("{} of {all} failed: {}", failures().count(), named.join(", and "))
 }
 
 /// The headline of a job that ended early.

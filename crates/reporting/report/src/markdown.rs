@@ -34,10 +34,10 @@ pub fn markdown(result: &JobResult) -> String {
     parts.extend(
         view.tested.iter().map(|item| format!("{}: {}", item.label, inline_code(&item.value))),
     );
-    // The title of a limit has no text from the test or the server.
-    if let Some(limit) = &view.limit {
-        parts.push(format!("**{}**", limit.title));
-        parts.extend((!limit.details.is_empty()).then(|| code_block(&limit.details.join("\n"))));
+    // The title of an answer has no text from the test or the server.
+    if let Some(answer) = &view.answer {
+        parts.push(format!("**{}**", answer.title));
+        parts.extend((!answer.details.is_empty()).then(|| code_block(&answer.details.join("\n"))));
     }
     let of_builds = summary.comparison.as_ref().filter(|comparison| comparison.is_paired);
     parts.extend(of_builds.into_iter().flat_map(builds_section));
@@ -243,7 +243,7 @@ mod tests {
 
         let lines: Vec<&str> = text.lines().filter(|line| !line.is_empty()).collect();
         assert!(
-            lines[0].starts_with("### ❌ `") && lines[1].starts_with("**FAILED**: `1 of "),
+            lines[0].starts_with("### ❌ `") && lines[1].starts_with("**FAILED**: `` 1 of "),
             "{text}"
         );
         assert_eq!(lines[7], "| ✗ | `failed < 1%` | `10.0 %` | `detected at +00:01` |", "{text}");

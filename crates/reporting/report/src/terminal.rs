@@ -9,7 +9,7 @@ use hyperscale_results::JobResult;
 
 use crate::terminal::screen::{COLUMNS, Screen, Wrapping, padded, width};
 use crate::terminal::table::write_table;
-use crate::view::answer::Limit;
+use crate::view::answer::Answer;
 use crate::view::thresholds::ThresholdRow;
 use crate::view::{ReportView, full_headline};
 
@@ -35,7 +35,7 @@ pub fn wrapped_summary_text(result: &JobResult) -> String {
 }
 
 /// The lines with which a long summary ends, because its first lines scroll out of sight: the
-/// headline, and the limit if there is one. `text` is all that precedes them.
+/// headline, and the answer if there is one. `text` is all that precedes them.
 #[must_use]
 pub fn closing_lines(result: &JobResult, text: &str, is_terminal: bool) -> Vec<String> {
     if text.lines().count() <= SCREEN_LINES {
@@ -45,8 +45,8 @@ pub fn closing_lines(result: &JobResult, text: &str, is_terminal: bool) -> Vec<S
     let headline = full_headline(&result.summary).to_string();
     let mut screen = Screen::new(if is_terminal { Wrapping::On } else { Wrapping::Off });
     screen.sentence("", &headline);
-    if let Some(limit) = Limit::of(&result.summary, &headline) {
-        screen.sentence(" ", &limit.title);
+    if let Some(answer) = Answer::of(&result.summary, &headline) {
+        screen.sentence(" ", &answer.title);
     }
     screen.into_text().lines().map(str::to_owned).collect()
 }
@@ -68,9 +68,9 @@ fn lay_out(result: &JobResult, wrapping: Wrapping) -> String {
         screen.sentence(" ", scope);
     }
 
-    if let Some(limit) = &view.limit {
-        screen.heading(&limit.title);
-        limit.details.iter().for_each(|sentence| screen.sentence(" ", sentence));
+    if let Some(answer) = &view.answer {
+        screen.heading(&answer.title);
+        answer.details.iter().for_each(|sentence| screen.sentence(" ", sentence));
     }
     screen.list("Findings", " ", &view.findings);
 
@@ -137,7 +137,7 @@ fn write_totals(screen: &mut Screen, view: &ReportView) {
         let cells = items.iter().map(|item| format!(" {:13} {:11}", item.label, item.value));
         screen.line(&cells.collect::<String>());
     }
-    for item in &view.totals {
+    for item in view.totals.iter().filter(|item| !item.is_routine) {
         screen.enumeration(&format!(" {:13} ", item.label), &item.value);
     }
 }

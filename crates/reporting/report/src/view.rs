@@ -22,7 +22,7 @@ use hyperscale_results::{EffectiveTest, JobResult, RampUnit, Summary, plain, sho
 use serde::Serialize;
 
 use crate::headline::{Headline, headline_of};
-use crate::view::answer::Limit;
+use crate::view::answer::Answer;
 use crate::view::measured::Measured;
 use crate::view::table::Table;
 use crate::view::thresholds::ThresholdRow;
@@ -40,7 +40,7 @@ pub struct ReportView {
     pub(crate) name: String,
     /// The target, the environment, and the overrides, as far as the run has them.
     pub(crate) tested: Vec<Item>,
-    pub(crate) limit: Option<Limit>,
+    pub(crate) answer: Option<Answer>,
     /// The main events that the run has shown. There are at most three.
     pub(crate) findings: Vec<String>,
     /// Says what the statistics cover, unless that is simply the whole test.
@@ -65,7 +65,7 @@ pub struct ReportView {
     pub(crate) metrics: Vec<String>,
     /// The reasons why the statistics may mislead.
     pub(crate) warnings: Vec<String>,
-    /// Further events, and the details of all.
+    /// Further findings.
     pub(crate) more_findings: Vec<String>,
     /// Facts that help to read the statistics, and are not problems.
     pub(crate) notes: Vec<String>,
@@ -80,15 +80,15 @@ impl ReportView {
         let request_errors = result.reported_errors();
         let verdict = full_headline(summary);
         let headline = verdict.to_string();
-        let limit = Limit::of(summary, &headline);
-        let (findings, more_findings) = answer::findings(summary, &headline, limit.as_ref());
+        let answer = Answer::of(summary, &headline);
+        let (findings, more_findings) = answer::findings(summary, &headline, answer.as_ref());
 
         // Beyond the limit of an arrival rate, VUs pile up while they wait, and are not users.
         let mut key_metrics = totals::key_metrics(&measured);
         let mut totals = totals::other_totals(result, &measured);
         let is_rate =
             summary.ramp.as_ref().is_some_and(|ramp| ramp.unit == RampUnit::IterationsPerSecond);
-        if is_rate && limit.as_ref().is_some_and(|limit| limit.is_reached) {
+        if is_rate && answer.as_ref().is_some_and(|answer| answer.is_reached) {
             totals.extend(key_metrics.extract_if(.., |item| item.label == totals::PEAK_VUS));
         }
 
@@ -117,7 +117,7 @@ impl ReportView {
             warnings: warnings::beside_headline(result, &headline),
             findings,
             more_findings,
-            limit,
+            answer,
             notes: notes::notes(result),
             headline,
             verdict,
@@ -141,7 +141,7 @@ fn tested(test: &EffectiveTest) -> Vec<Item> {
         ("Overrides", overrides),
     ]
     .into_iter()
-    .filter_map(|(label, value)| Some(Item { label, value: plain(&value?) }))
+    .filter_map(|(label, value)| Some(Item::new(label, plain(&value?))))
     .collect()
 }
 

@@ -43,9 +43,7 @@ fn the_limit_of_a_pool_is_found_within_ten_percent() {
     let [holds, fails] = ["holds", "fails"].map(|name| capacity[name].as_f64().unwrap());
     assert!((108.0..=120.0).contains(&holds) && fails > holds, "the limit is 120/s: {ended}");
     assert!(ended.stdout.starts_with(&format!("Passes at {holds}/s; at {fails}/s ")), "{ended}");
-    let users = capacity["users"].as_f64().unwrap();
-    assert!((27.0..60.0).contains(&users), "the pool serves 30 at once: {ended}");
-    assert!(ended.stdout.contains(&format!("to {} concurrent users", users.floor())), "{ended}");
+    assert!(!ended.stdout.contains("concurrent user"), "the test has no pauses: {ended}");
     let broke = capacity["broke"].to_string();
     assert!(broke.contains("`shop/order`") && broke.contains("`pool`"), "{ended}");
     let trials = capacity["trials"].as_array().unwrap().len();
@@ -181,9 +179,7 @@ fn the_report_of_a_ramp_names_the_wait_for_a_pool() {
             && std::fs::read_to_string(world.path("r.xml")).unwrap().contains(ramp)
     );
     let findings = summary["findings"].to_string();
-    for words in ["was the wait for the response", "`pool` went from", "`pool_waiting` went from"] {
-        assert!(findings.contains(words) && !findings.contains("`db`"), "{words}: {findings}");
-    }
+    assert!(findings.contains("`pool` went from") && !findings.contains("`db`"), "{findings}");
     assert!(
         summary["scrape_problems"][0]
             .as_str()

@@ -102,7 +102,6 @@ workflows:
 
     ended.expect(0);
     assert_eq!(summary["connections"]["opened"], 1);
-    assert!(ended.stdout.contains("Connections   1 opened"), "{ended}");
     assert!(ended.stdout.contains("api opened only 1 connection for"), "{ended}");
 
     // The advice must work.

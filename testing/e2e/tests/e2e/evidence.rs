@@ -475,7 +475,7 @@ fn requests_without_a_descriptor_are_missing_load_and_not_failures() {
     report.expect_total("failed", 0);
     let account = &report.summary["account"][0];
     assert!(missing(account, "no_descriptors") > 0.0, "{account}");
-    assert!(!report.ended.stdout.contains("kept up"), "{}", report.ended);
+    assert!(report.ended.stdout.contains("\n Generator "), "{}", report.ended);
 }
 
 #[needs("python3")]

@@ -34,8 +34,11 @@ fn the_verdict_of_a_long_summary_stays_in_sight() {
 
     let text = wrapped_summary_text(&result);
 
-    assert!(text.starts_with("FAILED: 1 of 2 thresholds failed"), "{text}");
-    assert_eq!(closing_lines(&result, &text, true), Vec::from_iter(text.lines().next()));
+    assert!(
+        text.starts_with("FAILED: 1 of 2 thresholds failed: `failed < 1%` with 10.0 %"),
+        "{text}"
+    );
+    assert_eq!(closing_lines(&result, &text, true), Vec::from_iter(text.lines().take(2)));
     assert_eq!(closing_lines(&result, "a short summary", true), [""; 0]);
     assert!(text.lines().all(|line| width(line) <= 80), "{text}");
 }

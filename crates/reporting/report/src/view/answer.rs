@@ -1,28 +1,43 @@
-//! What a run has shown about its target: the limit, and the findings.
+//! What a run has shown about its target: the answer that fits its load, and the findings.
 
 use hyperscale_results::{
     Capacity, KEY_FINDINGS_MAX, Ramp, RampEnd, RampUnit, Summary, count, plain, rate,
 };
+use hyperscale_wording::{soak_details, soak_title, spike_details, spike_title};
 use serde::Serialize;
 
-/// The result of a ramp or of a capacity search.
+/// The result of a capacity search, a ramp, a spike, or a soak.
 #[derive(Debug, Clone, Serialize)]
-pub(crate) struct Limit {
+pub(crate) struct Answer {
     /// Such as `Limit: 23 users, 40.0 requests/s`.
     pub(crate) title: String,
-    /// Sentences about what failed above that load.
+    /// The sentences that support it.
     pub(crate) details: Vec<String>,
-    /// Whether the target has failed at a higher load.
+    /// Whether it is a limit above which the target has failed.
     pub(crate) is_reached: bool,
 }
 
-impl Limit {
+impl Answer {
     pub(crate) fn of(summary: &Summary, headline: &str) -> Option<Self> {
-        let search = summary.capacity.as_ref().filter(|capacity| capacity.ended.is_some());
-        match (search, &summary.ramp) {
-            (Some(search), _) => Self::of_search(search, headline),
-            (None, Some(ramp)) => Some(Self::of_ramp(ramp)),
-            (None, None) => None,
+        let start_ms = summary.load_started_ms;
+        if let Some(search) = summary.capacity.as_ref().filter(|capacity| capacity.ended.is_some())
+        {
+            return Self::of_search(search, headline);
+        }
+        if let Some(spike) = &summary.spike {
+            let details = spike_details(spike, start_ms);
+            return Some(Self { title: spike_title(spike), details, is_reached: false });
+        }
+
+        // A ramp that leads to a long hold without trouble is only the start of a soak.
+        let is_uneventful =
+            summary.ramp.as_ref().is_none_or(|ramp| ramp.ended == Some(RampEnd::NotReached));
+        match summary.soak.as_ref().filter(|_| is_uneventful) {
+            Some(soak) => {
+                let details = soak_details(soak, start_ms);
+                Some(Self { title: soak_title(soak).to_owned(), details, is_reached: false })
+            }
+            None => summary.ramp.as_ref().map(Self::of_ramp),
         }
     }
 
@@ -40,8 +55,12 @@ impl Limit {
     fn of_ramp(ramp: &Ramp) -> Self {
         let is_reached = ramp.ended.map_or(ramp.fails.is_some(), |end| end == RampEnd::Limit);
         let users = ramp.users.or(ramp.holds.filter(|_| ramp.unit == RampUnit::Vus));
-        let title = match ramp.holds {
-            Some(holds) => title(is_reached, &load_text(users, ramp.requests_per_second, holds)),
+        let title = match ramp.holds.map(|holds| load_text(users, ramp.requests_per_second, holds))
+        {
+            // Earlier releases have stored the load before an outage.
+            _ if ramp.ended == Some(RampEnd::Outage) => "Limit: unknown".to_owned(),
+            Some(load) if ramp.upper_bound.is_some() => format!("Limit: at least {load}"),
+            Some(load) => title(is_reached, &load),
             None => "Limit: unknown".to_owned(),
         };
 
@@ -72,11 +91,11 @@ fn load_text(users: Option<f64>, requests_per_second: Option<f64>, holds: f64) -
     if known.is_empty() { rate(holds).replace("/s", " iterations/s") } else { known.join(", ") }
 }
 
-/// The findings for the first screen, and all others. Neither repeats the limit.
+/// The findings for the first screen, and all others. Neither repeats the answer.
 pub(super) fn findings(
     summary: &Summary,
     headline: &str,
-    limit: Option<&Limit>,
+    answer: Option<&Answer>,
 ) -> (Vec<String>, Vec<String>) {
     let mut all = Vec::new();
     let mut of_users = None;
@@ -91,9 +110,9 @@ pub(super) fn findings(
     let mut others: Vec<String> = Vec::new();
     for finding in all {
         let text = plain(finding);
-        let is_shown = limit
+        let is_shown = answer
             .iter()
-            .flat_map(|limit| &limit.details)
+            .flat_map(|answer| &answer.details)
             .chain(&key)
             .chain(&others)
             .any(|shown| *shown == text);

@@ -10,8 +10,6 @@ use crate::view::measured::INCLUDES_WARMUP;
 use crate::view::table::ColumnKind::{ExtraNumber, Label, Number};
 use crate::view::table::{Cell, Table};
 
-/// With fewer requests than this, the p99 is just the slowest one.
-const RELIABLE_FROM: u64 = 100;
 const MANY_ERRORS_ONE_IN: u64 = 20;
 
 /// The requests, error rate, and latencies of each step. A narrow view omits each `ExtraNumber`.
@@ -21,7 +19,7 @@ pub(super) fn step_table(result: &JobResult, title: &'static str, steps: &[&Step
         ("Requests", Number),
         ("Errors", Number),
         ("Min", ExtraNumber),
-        ("Mean", Number),
+        ("Mean", ExtraNumber),
         ("p50", Number),
         ("p90", ExtraNumber),
         ("p95", Number),
@@ -43,14 +41,6 @@ pub(super) fn step_table(result: &JobResult, title: &'static str, steps: &[&Step
             [min, mean, p50, p90, p95, p99, max].map(|time| Cell::latency(latency_us, time)),
         );
         table.rows.push(row);
-    }
-
-    if steps
-        .iter()
-        .any(|step| !step.is_preparation && (1..RELIABLE_FROM).contains(&step.latency_us.count))
-    {
-        table.caption =
-            format!("Percentiles of fewer than {RELIABLE_FROM} requests are not reliable.");
     }
     table
 }

@@ -1,10 +1,10 @@
 //! The statistics of all steps together, and custom metrics.
 
-use hyperscale_metrics::{FlowMetric, MetricKind};
+use hyperscale_metrics::{FlowMetric, LOCUST_REQUESTS, MetricKind};
 use hyperscale_plan::{Load, Plan, SCRIPT_ERRORS};
 use hyperscale_results::{
-    JobResult, Latency, MetricSummary, Summary, Totals, amount, bytes, count, length, plain, rate,
-    share, us,
+    JobResult, Latency, MetricSummary, Recipients, Summary, Totals, amount, bytes, count,
+    is_standard_metric, length, plain, rate, share, us,
 };
 use serde::Serialize;
 
@@ -18,6 +18,19 @@ pub(super) const PEAK_VUS: &str = "Peak VUs";
 pub(crate) struct Item {
     pub(crate) label: &'static str,
     pub(crate) value: String,
+    /// It says nothing unexpected, so the terminal leaves it out.
+    #[serde(skip)]
+    pub(crate) is_routine: bool,
+}
+
+impl Item {
+    pub(crate) const fn new(label: &'static str, value: String) -> Self {
+        Self { label, value, is_routine: false }
+    }
+
+    fn routine_if(self, is_routine: bool) -> Self {
+        Self { is_routine, ..self }
+    }
 }
 
 pub(super) fn key_metrics(measured: &Measured<'_>) -> Vec<Item> {
@@ -30,48 +43,64 @@ pub(super) fn key_metrics(measured: &Measured<'_>) -> Vec<Item> {
     };
 
     vec![
-        Item { label: "Requests", value: count(totals.requests) },
-        Item { label: "Throughput", value: throughput },
-        Item { label: "Error rate", value: Cell::percentage(totals.failed, totals.ended()).text },
-        Item { label: "p95 latency", value: Cell::latency(&latency, latency.p95).text },
-        Item { label: PEAK_VUS, value: peak_vus },
-        Item { label: "Duration", value: length(duration_ms) },
+        Item::new("Requests", count(totals.requests)),
+        Item::new("Throughput", throughput),
+        Item::new("Error rate", Cell::percentage(totals.failed, totals.ended()).text),
+        Item::new("p95 latency", Cell::latency(&latency, latency.p95).text),
+        Item::new(PEAK_VUS, peak_vus),
+        Item::new("Duration", length(duration_ms)),
     ]
 }
 
 pub(super) fn other_totals(result: &JobResult, measured: &Measured<'_>) -> Vec<Item> {
     let totals = measured.totals;
     let data = format!("{} received, {} sent", bytes(totals.bytes_in), bytes(totals.bytes_out));
+    let summary = &result.summary;
+    let generator = &summary.generator;
+    let has_kept_up =
+        generator.missed.is_none() && !generator.limited && generator.own_delays.is_none();
+    let opened = summary.connections.as_ref().map_or(0, |connections| connections.opened);
+    let is_one_per_vu = opened <= u64::from(measured.peak_vus);
+    let has_one_status = totals.statuses.len() == 1 && totals.failed == 0;
+
     let items = [
-        ("Latency", Some(latency_text(&measured.latency))),
-        ("Status codes", status_text(totals)),
-        ("Retries", (totals.retries > 0).then(|| count(totals.retries))),
-        ("Checks", check_text(measured)),
-        ("Iterations", Some(iteration_text(result, measured))),
-        ("Connections", connection_text(&result.summary)),
-        ("Data", Some(data)),
-        ("Generator", Some(generator_text(&result.summary))),
+        // The row of a single step has the same latencies.
+        Some(
+            Item::new("Latency", latency_text(&measured.latency))
+                .routine_if(measured.steps.len() == 1),
+        ),
+        status_text(totals).map(|text| Item::new("Status codes", text).routine_if(has_one_status)),
+        (totals.retries > 0).then(|| Item::new("Retries", count(totals.retries))),
+        check_text(measured).map(|text| Item::new("Checks", text)),
+        Some(Item::new("Iterations", iteration_text(result, measured))),
+        connection_text(summary)
+            .map(|text| Item::new("Connections", text).routine_if(is_one_per_vu)),
+        Some(Item::new("Data", data)),
+        Some(Item::new("Generator", generator_text(summary)).routine_if(has_kept_up)),
     ];
-    items.into_iter().filter_map(|(label, value)| Some(Item { label, value: value? })).collect()
+    items.into_iter().flatten().chain(summary.recipients.iter().map(recipients_item)).collect()
+}
+
+fn recipients_item(Recipients { per_message, listeners, .. }: &Recipients) -> Item {
+    Item::new("Recipients", format!("{per_message:.1} per message, of {listeners:.1} listening"))
 }
 
 fn latency_text(latency: &Latency) -> String {
-    let Latency { count, min, mean, p50, p90, p95, p99, p99_9, max } = *latency;
+    let Latency { count, mean, p50, p99, p99_9, max, .. } = *latency;
     if count == 0 {
         return "none: no request finished".to_owned();
     }
 
+    // With fewer requests, a percentile is just the maximum.
     let statistics = [
-        ("min", min),
-        ("mean", mean),
-        ("p50", p50),
-        ("p90", p90),
-        ("p95", p95),
-        ("p99", p99),
-        ("p99.9", p99_9),
-        ("max", max),
+        ("mean", mean, 1),
+        ("p50", p50, 1),
+        ("p99", p99, 100),
+        ("p99.9", p99_9, 1_000),
+        ("max", max, 1),
     ];
-    statistics.map(|(name, micros)| format!("{name} {}", us(micros))).join(", ")
+    let known = statistics.into_iter().filter(|(.., requests_min)| count >= *requests_min);
+    known.map(|(name, micros, _)| format!("{name} {}", us(micros))).collect::<Vec<_>>().join(", ")
 }
 
 fn status_text(totals: &Totals) -> Option<String> {
@@ -164,27 +193,23 @@ fn generator_text(summary: &Summary) -> String {
     format!("{state}{lag}, peak CPU {cpu:.0} %")
 }
 
-/// k6's names for what the totals already show.
-const TOTALS_OF_K6: [&str; 8] = [
-    "checks",
-    "data_received",
-    "data_sent",
-    "http_req_failed",
-    "http_reqs",
-    "iterations",
-    "vus",
-    "vus_max",
-];
-
-/// One line for each custom metric. Those of single steps and of k6 come last, where a view may cut
-/// them.
+/// One line for each custom metric, and for each standard one that the test asks about. Those that
+/// thresholds name come first, and those of single steps last, where a view may cut them.
 pub(super) fn metric_lines(plan: &Plan, metrics: &[MetricSummary]) -> Vec<String> {
-    let mut listed: Vec<_> = metrics.iter().filter(|metric| metric.is_listed(plan)).collect();
-    if plan.policies.records_own_metrics {
-        listed.retain(|metric| !TOTALS_OF_K6.contains(&metric.name.trim_end_matches("{}")));
-        listed.sort_by_key(|metric| metric.name.starts_with("http_req_"));
-    }
-    listed.sort_by_key(|metric| metric.tags.contains_key("step"));
+    let has_threshold =
+        |name: &str| plan.thresholds.iter().any(|threshold| threshold.metric == name);
+    let is_wanted = |MetricSummary { name, tags, .. }: &MetricSummary| {
+        // The totals already show the standard metrics of all requests together.
+        let is_in_totals = !name.contains('{') && name != FlowMetric::IterationDuration.name();
+        let is_named =
+            has_threshold(name) || plan.metrics.iter().any(|watched| watched.name == *name);
+        let is_usual_path = name == LOCUST_REQUESTS && tags.values().all(|path| path == "direct");
+        !is_usual_path && (!is_standard_metric(plan, name) || (is_named && !is_in_totals))
+    };
+
+    let mut listed: Vec<_> =
+        metrics.iter().filter(|metric| metric.is_listed(plan) && is_wanted(metric)).collect();
+    listed.sort_by_key(|metric| (metric.tags.contains_key("step"), !has_threshold(&metric.name)));
     listed.into_iter().map(metric_line).collect()
 }
 
