@@ -81,6 +81,8 @@ pub enum Subject {
     Limit,
     /// The findings. The target must have at most one kind of trouble.
     Findings,
+    /// The answers to a spike and to a soak.
+    Answers,
     /// The comparison with the baseline.
     Comparison,
 }

@@ -5,6 +5,7 @@
 //! values in it are a [`Span`](span::Span), and most facts are either sure or only possible.
 
 mod account;
+mod answers;
 mod comparison;
 mod defaults;
 mod errors;
@@ -72,6 +73,7 @@ pub fn review(case: &Case, observation: &Observation) -> Review {
             Subject::Stages => stages::check,
             Subject::Limit => limit::check,
             Subject::Findings => findings::check,
+            Subject::Answers => answers::check,
             Subject::Comparison => comparison::check,
         };
         check(&evidence, &mut review);

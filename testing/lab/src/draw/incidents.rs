@@ -1,4 +1,4 @@
-//! Ramps, spikes, and steady loads of 20 to 35 seconds, against a bottleneck or an incident.
+//! Ramps, spikes, and steady loads of 20 to 35 seconds, and soaks, against a bottleneck or an incident.
 
 use crate::case::{
     Aggregate, Bottleneck, Case, Cluster, Effect, Fault, Language, Latency, Load, Metric, Profile,
@@ -17,6 +17,7 @@ enum Shape {
     SteepRamp,
     Staircase,
     Spike,
+    Soak,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,6 +28,9 @@ enum Trouble {
     Slowdown,
     Errors,
     ColdStart,
+    Recurring,
+    /// A short slowdown of one step, and later an outage.
+    Two,
     Pool,
     BoundedPool,
     Limiter,
@@ -34,13 +38,20 @@ enum Trouble {
 }
 
 pub(super) fn draw(dice: &mut Dice, language: Language) -> Case {
-    use Shape::{Constant, GentleRamp, Spike, Staircase, SteepRamp};
+    use Shape::{Constant, GentleRamp, Soak, Spike, Staircase, SteepRamp};
 
     let is_locust = language == Language::Locust;
     let shape = if is_locust {
         dice.pick(&[Constant, Staircase])
     } else {
-        dice.weighted(&[(Constant, 6), (GentleRamp, 4), (SteepRamp, 4), (Staircase, 3), (Spike, 3)])
+        dice.weighted(&[
+            (Constant, 6),
+            (GentleRamp, 4),
+            (SteepRamp, 4),
+            (Staircase, 3),
+            (Spike, 3),
+            (Soak, 1),
+        ])
     };
     let trouble = trouble(dice, shape);
     let latency = dice.uniform(0.03, 0.08);
@@ -66,14 +77,22 @@ pub(super) fn draw(dice: &mut Dice, language: Language) -> Case {
         faults: drawing.faults(&test),
         ..Target::default()
     };
-    let subjects = vec![Subject::Latencies, Subject::Stages, Subject::Limit, Subject::Findings];
+    let subjects = vec![
+        Subject::Latencies,
+        Subject::Stages,
+        Subject::Limit,
+        Subject::Findings,
+        Subject::Answers,
+    ];
     Case { test, target, cluster: Cluster::local(2), subjects, ..Case::default() }
 }
 
 fn trouble(dice: &mut Dice, shape: Shape) -> Trouble {
-    let bottleneck_weight = usize::from(shape != Shape::Constant);
+    let bottleneck_weight = usize::from(!matches!(shape, Shape::Constant | Shape::Soak));
     dice.weighted(&[
-        (Trouble::None, 2),
+        (Trouble::None, 4),
+        (Trouble::Recurring, 3),
+        (Trouble::Two, 2),
         (Trouble::Outage, 6),
         (Trouble::Spikes, 3),
         (Trouble::Slowdown, 3),
@@ -127,6 +146,7 @@ impl Drawing<'_> {
 
         match shape {
             Shape::Constant => Profile::constant(level(0.7), dice.integer(22..=28).into()),
+            Shape::Soak => Profile::constant(level(0.25), dice.integer(100..=130).into()),
             Shape::GentleRamp => {
                 Profile::new(level(dice.uniform(0.3, 0.5)), [(peak, dice.integer(26..=30).into())])
             }
@@ -256,6 +276,17 @@ impl Drawing<'_> {
                 vec![errors(dice.uniform(0.15, 0.6), paths).during(start, end)]
             }
             Trouble::ColdStart => vec![slow.during(0.0, Some(dice.uniform(2.5, 5.0)))],
+            Trouble::Recurring => {
+                let period = thousandths(test.main().load.duration() / dice.uniform(3.6, 4.4));
+                let since = dice.pick(&[0.0, period / 2.0]);
+                let fault = dice.pick(&[slow, Fault::new(outage, paths)]);
+                let fault = fault.during(since, Some(since + dice.uniform(0.25, 0.35) * period));
+                vec![Fault { period: Some(period), ..fault }]
+            }
+            Trouble::Two => vec![
+                Fault { paths: one, ..slow }.during(3.0, Some(5.5)),
+                Fault::new(Effect::Status(503), all).during(start + 3.0, Some(start + 7.0)),
+            ],
             Trouble::None | Trouble::Pool | Trouble::BoundedPool | Trouble::Limiter => Vec::new(),
         }
     }

@@ -14,6 +14,9 @@ const UNIT: Rule = Rule::strict("limit: it has the unit of the ramp");
 const ABOVE_TRUTH: Rule = Rule::strict("limit: it is at most 5% above the truth");
 const SUSTAINED: Rule = Rule::strict("limit: the target has sustained it");
 const NO_OUTAGE: Rule = Rule::strict("limit: it is not an outage");
+const FOLLOWS_LOAD: Rule = Rule::statistical("limit: a target without a bottleneck has none", 1);
+const FOUND: Rule =
+    Rule::statistical("limit: a bottleneck alone is not taken for other trouble", 1);
 const FAILING: Rule = Rule::statistical("limit: the failing load and step have failed", 1);
 const EQUIVALENTS: Rule = Rule::statistical("limit: its users and its requests per second", 1);
 
@@ -94,6 +97,15 @@ impl Limit<'_> {
             review.expect(NO_OUTAGE, is_overloaded || !names_limit, || {
                 format!("{ramp:?}, but it is {truth}")
             });
+        }
+
+        let describe = || format!("{ramp:?} for {:?}", case.target);
+        match (&case.target.bottleneck, ramp.ended.as_deref()) {
+            (None, end) => review.expect(FOLLOWS_LOAD, end != Some("limit"), describe),
+            (Some(_), end) if case.target.faults.is_empty() => {
+                review.expect(FOUND, !matches!(end, Some("outage" | "degraded")), describe);
+            }
+            (Some(_), _) => {}
         }
 
         if ramp.fails.is_some() {

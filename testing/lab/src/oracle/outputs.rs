@@ -66,6 +66,8 @@ pub(super) struct Summary {
     #[serde(default)]
     pub(super) stages: Vec<StageRow>,
     pub(super) ramp: Option<Ramp>,
+    pub(super) spike: Option<Spike>,
+    pub(super) soak: Option<Soak>,
     #[serde(default)]
     pub(super) claims: Vec<Claim>,
     pub(super) comparison: Option<Comparison>,
@@ -251,47 +253,48 @@ pub(super) struct Ramp {
 #[derive(Debug, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub(super) enum Claim {
-    Outage {
-        steps: Vec<Option<String>>,
-        at_ms: f64,
-        end: OutageEnd,
-    },
-    Rise {
-        rise: Rise,
-    },
-    Blip {
-        rise: Rise,
-    },
-    SlowStart,
+    Incident(Incident),
     #[serde(other)]
     Other,
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct OutageEnd {
-    /// The time of the recovery, if there was one.
-    pub(super) at_ms: Option<f64>,
+pub(super) struct Incident {
+    pub(super) symptom: String,
+    pub(super) steps: Vec<String>,
+    pub(super) episodes: Vec<Episode>,
+    pub(super) period_ms: Option<f64>,
+    pub(super) end: String,
+    pub(super) failed: f64,
+    pub(super) unanswered: f64,
+    pub(super) latency: Option<LatencyRise>,
+    pub(super) warmup_s: Option<f64>,
+}
+
+#[derive(Debug, Clone, Copy, Deserialize)]
+pub(super) struct Episode {
+    pub(super) from_ms: f64,
+    pub(super) to_ms: f64,
+}
+
+#[derive(Debug, Clone, Copy, Deserialize)]
+pub(super) struct LatencyRise {
+    pub(super) percentile: f64,
+    pub(super) high_us: f64,
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct Rise {
-    pub(super) step: Option<String>,
-    pub(super) at_ms: f64,
-    pub(super) until_ms: Option<f64>,
-    pub(super) level: Level,
+pub(super) struct Spike {
+    pub(super) from_ms: f64,
+    pub(super) to_ms: f64,
+    pub(super) outcome: String,
+    pub(super) recovery_ms: Option<f64>,
+    pub(super) lost: f64,
 }
 
-#[derive(Debug, Clone, Copy, Deserialize)]
-#[serde(tag = "kind", rename_all = "snake_case")]
-pub(super) enum Level {
-    Latency { percentile: f64, high_us: f64 },
-    Errors { high: ErrorRate },
-}
-
-#[derive(Debug, Clone, Copy, Deserialize)]
-pub(super) struct ErrorRate {
-    pub(super) failed: f64,
-    pub(super) ended: f64,
+#[derive(Debug, Deserialize)]
+pub(super) struct Soak {
+    pub(super) is_worse: bool,
 }
 
 #[derive(Debug, Deserialize)]

@@ -1,5 +1,7 @@
 //! Checks each row of the table of stages.
 
+use std::iter::successors;
+
 use super::latencies::with_tolerance;
 use super::outputs::{Evidence, StageLoad, StageRow};
 use super::review::{Review, Rule};
@@ -22,6 +24,14 @@ const PERCENTILE_EDGE_STEPS: i32 = 6;
 pub(super) const THROUGHPUT_FRACTION: f64 = 0.1;
 /// A client that leaves this close to its timeout may have reached it.
 const TIMEOUT_MARGIN: f64 = 0.1;
+/// A response that leaves the target this close to the timeout may arrive too late.
+const TRANSIT: f64 = 0.005;
+
+pub(super) fn may_have_failed(case: &Case, entry: &Entry) -> bool {
+    let mut steps = case.test.steps();
+    !entry.is_success()
+        || steps.any(|step| step.name == entry.path && entry.seconds() >= step.timeout - TRANSIT)
+}
 
 pub(super) fn check(evidence: &Evidence<'_>, review: &mut Review) {
     let rows = &evidence.summary.stages;
@@ -137,11 +147,12 @@ impl Stage<'_> {
             matches!(fault.effect, Effect::Freeze(_))
                 && fault.paths.iter().any(|it| workflow.has_step(it))
         });
-        let overlaps = hangs.map(|hang| {
-            Span::new(
-                hang.since.max(window.low),
-                hang.until.unwrap_or(f64::INFINITY).min(window.high),
-            )
+        let overlaps = hangs.flat_map(|hang| {
+            let length = hang.until.unwrap_or(f64::INFINITY) - hang.since;
+            let starts = successors(Some(hang.since), |start| Some(start + hang.period?));
+            (starts.take_while(|start| *start < window.high)).map(move |start| {
+                Span::new(start.max(window.low), (start + length).min(window.high))
+            })
         });
         let stalled: f64 = overlaps.map(|overlap| planned_in(workflow, overlap)).sum();
         Span::new(busy.min(planned_in(workflow, window) - stalled), busy)
@@ -158,9 +169,10 @@ impl Stage<'_> {
             throughputs.push(ended.filter(is_finished).count() as f64 / window.length());
 
             let all = self.requests(window);
-            let failed = all.clone().filter(|entry| !entry.is_success());
-            let surely_failed =
-                failed.clone().filter(|entry| !self.is_interrupted(entry, -TIMEOUT_MARGIN));
+            let failed = all.clone().filter(|entry| may_have_failed(self.case, entry));
+            let surely_failed = (failed.clone()).filter(|entry| {
+                !entry.is_success() && !self.is_interrupted(entry, -TIMEOUT_MARGIN)
+            });
             requests
                 .extend([all.clone().filter(is_finished).count(), all.count()].map(|n| n as f64));
             failures.extend([surely_failed.count(), failed.count()].map(|count| count as f64));

@@ -214,22 +214,54 @@ fn a_limit_that_should_not_exist_is_detected() {
 #[test]
 fn false_and_missing_findings_are_detected() {
     let invented: Bug = ("findings: a healthy", |run| {
-        run.outputs.summary["claims"] = json!([{ "kind": "slow_start" }])
+        run.outputs.summary["claims"] = json!([{
+            "kind": "incident", "symptom": "slowdown", "steps": [], "episodes": [],
+            "end": "lasted", "failed": 0, "unanswered": 0,
+        }]);
     });
     let in_outages: &[Bug] = &[
-        ("findings: nothing succeeds", |run| change(run, "claims/*/at_ms", |ms| ms / 3.0)),
-        ("findings: nothing succeeds", |run| change(run, "claims/*/end/at_ms", |ms| ms + 4_000.0)),
+        ("findings: nothing succeeds", |run| {
+            change(run, "claims/*/episodes/*/from_ms", |ms| ms / 3.0)
+        }),
+        ("findings: an episode", |run| change(run, "claims/*/episodes/*/to_ms", |ms| ms + 4_000.0)),
+        ("findings: the failed", |run| change(run, "claims/*/failed", |count| count * 2.0)),
+        ("findings: a suggested", |run| run.outputs.summary["claims"][0]["warmup_s"] = json!(30)),
     ];
-    let in_steady_loads: &[Bug] = &[
-        ("findings: an incident", |run| set(run, "claims", json!([]))),
-        ("findings: a rise", |run| change(run, "claims/*/rise/level/high_us", |us| us * 2.0)),
-        ("findings: a rise", |run| change(run, "claims/*/rise/level/high/failed", |n| n * 5.0)),
+    let in_slowdowns: &[Bug] = &[
+        ("findings: the largest", |run| set(run, "claims", json!([]))),
+        ("findings: a slowdown", |run| change(run, "claims/*/latency/high_us", |us| us * 2.0)),
+        ("findings: an incident names", |run| {
+            set(run, "claims/*/steps", ["shop/home", "shop/search"])
+        }),
+        ("findings: a recurring", |run| change(run, "claims/*/period_ms", |ms| ms * 1.2)),
     ];
-    let is_steady = |case: &Case| case.test.main().load.profile().unwrap().is_constant();
 
     assert_detected_in(Family::Incidents, Case::is_healthy, &[invented]);
     assert_detected_in(Family::Incidents, |case| has_fault(case, &Effect::Status(503)), in_outages);
-    assert_detected_in(Family::Incidents, is_steady, in_steady_loads);
+    assert_detected_in(Family::Incidents, |case| has_fault(case, &Effect::Slow), in_slowdowns);
+}
+
+#[test]
+fn a_wrong_answer_is_detected() {
+    let is_spike = |case: &Case| {
+        let profile = case.test.main().load.profile().unwrap();
+        profile.stages.len() == 5
+            && profile.stages[4].to == profile.start
+            && case.target.bottleneck.is_some()
+    };
+    let of_spikes: &[Bug] = &[
+        ("answer: a spike has a recovery", |run| run.outputs.summary["spike"] = json!(null)),
+        ("answer: the target was normal", |run| set(run, "spike/outcome", "no_incident")),
+        ("answer: a spike has lost", |run| change(run, "spike/lost", |count| 2.0 * count + 50.0)),
+    ];
+    let of_soak: Bug = ("answer: a soak", |run| run.outputs.summary["soak"] = json!(null));
+
+    assert_detected_in(Family::Incidents, is_spike, of_spikes);
+    assert_detected_in(
+        Family::Incidents,
+        |case| case.test.main().load.duration() >= 100.0,
+        &[of_soak],
+    );
 }
 
 #[test]
