@@ -64,38 +64,29 @@ impl Story<'_> {
         format!("{} {plural} {}, {times},", episodes.len(), lengths(episodes))
     }
 
-    /// The slow, failed, and unanswered requests. The first clause also has the number of all.
+    /// The failed, unanswered, and slow requests. The first clause also has the number of all.
     fn effects(&self) -> String {
-        let Incident { symptom, requests, slow, failed, unanswered, latency, failure, .. } =
-            self.incident;
+        let Incident { requests, slow, failed, unanswered, latency, failure, .. } = self.incident;
+        let slow_verb = if *slow == 1 { "was" } else { "were" };
+        let effects = [
+            failure
+                .as_ref()
+                .map(|failure| (*failed, format!("failed, {}", failure_clause(failure)))),
+            (*unanswered > 0).then(|| (*unanswered, "got no response".to_owned())),
+            latency
+                .map(|latency| (*slow, format!("{slow_verb} slow ({})", latency_clause(latency)))),
+        ];
 
-        let mut effects = Vec::new();
-        if let Some(latency) = latency {
-            let verb = if *slow == 1 { "was" } else { "were" };
-            effects.push((*slow, format!("{verb} slow ({})", latency_clause(*latency))));
-        }
-        if let Some(failure) = failure {
-            let position = if matches!(symptom, Symptom::Outage | Symptom::Errors) {
-                0
+        let mut clauses = Vec::new();
+        for (affected, predicate) in effects.into_iter().flatten() {
+            let others = if clauses.is_empty() {
+                format!("of {}", pluralize(*requests, "request"))
             } else {
-                effects.len()
+                "more".to_owned()
             };
-            effects.insert(position, (*failed, format!("failed, {}", failure_clause(failure))));
+            clauses.push(format!("{} {others} {predicate}", count(affected)));
         }
-        if *unanswered > 0 {
-            effects.push((*unanswered, "got no response".to_owned()));
-        }
-
-        let clauses =
-            effects.iter().enumerate().map(|(position, (affected, predicate))| match position {
-                0 => format!(
-                    "{} of {} {predicate}",
-                    count(*affected),
-                    pluralize(*requests, "request")
-                ),
-                _ => format!("{} {predicate}", count(*affected)),
-            });
-        clauses.collect::<Vec<_>>().join(", and ")
+        clauses.join(", and ")
     }
 
     fn ending(&self) -> Option<String> {

@@ -6,7 +6,7 @@ use hyperscale_metrics::Histogram;
 use hyperscale_results::{Episode, SeriesPoint, Symptom};
 
 use super::track::{Measure, Track};
-use super::trouble::{MARGIN_MS, Trouble, touch};
+use super::trouble::{MARGIN_MS, STALL_MIN_MS, Trouble, touch};
 use crate::causes::IncidentTimes;
 use crate::statistics::median;
 
@@ -18,8 +18,8 @@ const TOGETHER_FRACTION: f64 = 0.3;
 const ALIKE_FACTOR: f64 = 4.0;
 /// Events are periodic if their distances differ from the median by at most this fraction.
 const PERIOD_FRACTION: f64 = 0.15;
-/// Fewer failures cost almost nothing, unless they were long waits.
-const FAILURES_MIN: u64 = 5;
+/// Fewer bad requests cost almost nothing, unless they were long waits.
+const REQUESTS_MIN: u64 = 5;
 /// So does a slowdown that amounts to a shorter time in which all requests were slow.
 const IMPACT_MIN_MS: f64 = 1_250.0;
 /// A slowdown must add this fraction to the time of its steps in the whole run, or else this time to
@@ -60,18 +60,20 @@ impl<'a> Event<'a> {
     }
 
     fn is_simultaneous(&self, trouble: &Trouble<'_>) -> bool {
-        let (own, other) = (&self.leader().time_ms, &trouble.time_ms);
+        let leader = self.leader();
+        let own = &leader.time_ms;
+        let other = &trouble.time_ms;
         let early_ms = own.start.abs_diff(other.start);
-        let late_ms = own.end.abs_diff(other.end);
+        let have_both_lasted = !leader.has_recovered && !trouble.has_recovered;
+        let late_ms = if have_both_lasted { 0 } else { own.end.abs_diff(other.end) };
         let longer_ms = (own.end - own.start).max(other.end - other.start);
 
         let is_close = early_ms.max(late_ms) <= TOGETHER_MS
             || (early_ms + late_ms) as f64 <= TOGETHER_FRACTION * longer_ms as f64;
-        // While looping VUs wait in one step, the others get too few requests to date the event.
-        let is_within_wait = self.leader().symptom.is_interruption()
-            && trouble.symptom.is_interruption()
+        // While VUs wait in one step, the later steps get no requests, and then meet the backlog.
+        let is_within_wait = leader.symptom.is_interruption()
             && other.start + MARGIN_MS >= own.start
-            && other.end <= own.end + TOGETHER_MS;
+            && (have_both_lasted || other.end <= own.end + TOGETHER_MS);
         touch(own, other) && (is_close || is_within_wait)
     }
 
@@ -181,14 +183,16 @@ impl<'a> Recurrence<'a> {
             .is_some_and(|sample| first.time_ms.start < sample.point.end_ms())
     }
 
-    /// The symptom of the worst trouble. It is only an outage or a stall if all of them are.
+    /// The symptom of the worst trouble. It is an outage only if all steps were interrupted, and a stall
+    /// only if most events were.
     pub(super) fn symptom(&self) -> Symptom {
-        let symptom = self.worst().leader().symptom;
-        // The end of the test can cut a stall short, which then looks like a slowdown.
-        let mut whole =
-            self.troubles().filter(|trouble| trouble.has_recovered || symptom != Symptom::Stall);
-        match symptom {
-            _ if whole.all(|trouble| trouble.symptom.is_interruption()) => symptom,
+        let is_interrupted = |trouble: &Trouble<'_>| trouble.symptom.is_interruption();
+        let interruptions =
+            self.events.iter().filter(|event| is_interrupted(event.leader())).count();
+
+        match self.worst().leader().symptom {
+            Symptom::Outage if self.troubles().all(is_interrupted) => Symptom::Outage,
+            Symptom::Stall if 2 * interruptions > self.events.len() => Symptom::Stall,
             Symptom::Outage | Symptom::Errors => Symptom::Errors,
             Symptom::Stall | Symptom::Slowdown => Symptom::Slowdown,
         }
@@ -232,7 +236,10 @@ impl<'a> Recurrence<'a> {
         let is_small = failures == 0
             && added < ADDED_FRACTION_MIN * normal.mean().as_secs_f64() * normal.len() as f64
             && added < ADDED_SECONDS_MIN * slow as f64;
-        failures < FAILURES_MIN && (impact_ms < IMPACT_MIN_MS || is_small)
+        let mut periods = self.troubles().flat_map(|trouble| &trouble.periods);
+        let is_rare = slow + failures < REQUESTS_MIN
+            && periods.all(|period| period.longest_ms < STALL_MIN_MS);
+        failures < REQUESTS_MIN && (impact_ms < IMPACT_MIN_MS || is_small || is_rare)
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hyperscale_metrics::{Histogram, StepStats};
 use hyperscale_model::Outcome;
-use hyperscale_results::{JobResult, PeriodStats, Symptom};
+use hyperscale_results::{JobResult, PeriodStats, Symptom, millis};
 
 use super::main_failure;
 use super::segments::{Observation, Tally, degraded_ranges, tally_of};
@@ -16,7 +16,11 @@ use super::track::{Measure, Sample, Track, latency_percentile, merge_samples};
 /// Times are uncertain by about this much, so periods that are closer together touch each other.
 pub(super) const MARGIN_MS: u64 = 1_000;
 /// Responses that stop for a shorter time are only slow.
-const STALL_MIN_MS: u64 = 2_000;
+pub(super) const STALL_MIN_MS: u64 = 2_000;
+/// At the start of a slowdown, requests that took less than this part of its longest wait are noise.
+const MILD_ONE_IN: u64 = 8;
+/// That applies only up to this multiple of the normal p95, so that a growing queue keeps its start.
+const MILD_FACTOR: u32 = 4;
 /// For ranking, a failure costs as much as this many seconds of latency.
 const FAILURE_SECONDS: f64 = 10.0;
 /// A generator that waits for a core for more than this part of the time measures noisy latencies.
@@ -81,6 +85,24 @@ impl Period {
         })
     }
 
+    /// The period without a mild slowness before it, which would date a severe one too early.
+    fn without_mild_start(self, track: &Track<'_>, normal: &StepStats<Histogram>) -> Self {
+        let samples = track.samples_during(self.time_ms.clone());
+        let mild_ms = (self.longest_ms / MILD_ONE_IN)
+            .min(millis(normal.latency.percentile(95.0) * MILD_FACTOR));
+        let severe = sudden_wait(samples).or_else(|| {
+            samples.iter().position(|sample| sample.longest_ms(Measure::Slowness) >= mild_ms)
+        });
+
+        match severe.filter(|position| *position > 0 && self.measure == Measure::Slowness) {
+            Some(position) => {
+                let start_ms = samples[position].point.middle_ms().min(self.time_ms.end - 1);
+                Self { time_ms: start_ms..self.time_ms.end, ..self }
+            }
+            None => self,
+        }
+    }
+
     /// The period of the bad requests within a time.
     fn within(track: &Track<'_>, measure: Measure, time_ms: &Range<u64>) -> Option<Self> {
         let all = track.observations(measure);
@@ -91,6 +113,19 @@ impl Period {
         Self::of(track, measure, &all, start..end)
             .filter(|period| period.tally.is_above(others.rate()))
     }
+}
+
+/// The position of the first long wait, if the samples before it were much faster, and span little time.
+fn sudden_wait(samples: &[Sample<'_>]) -> Option<usize> {
+    let wait_ms = |sample: &Sample<'_>| sample.longest_ms(Measure::Slowness);
+    let position = samples.iter().position(|sample| wait_ms(sample) >= STALL_MIN_MS)?;
+    let first = &samples[position];
+
+    let is_sudden = samples[..position]
+        .iter()
+        .all(|sample| wait_ms(sample) * u64::from(MILD_FACTOR) <= wait_ms(first));
+    (is_sudden && first.point.at_ms - samples[0].point.at_ms <= 2 * wait_ms(first))
+        .then_some(position)
 }
 
 pub(super) const fn touch(a: &Range<u64>, b: &Range<u64>) -> bool {
@@ -166,6 +201,8 @@ pub(super) fn find_troubles<'a>(result: &JobResult, tracks: &'a [Track<'a>]) -> 
         periods.retain(|period| {
             period.measure == Measure::Failures || is_slow_target(track, period, &normal)
         });
+        let mut periods: Vec<Period> =
+            periods.into_iter().map(|period| period.without_mild_start(track, &normal)).collect();
         periods.sort_by_key(|period| period.time_ms.start);
 
         let mut groups: Vec<Vec<Period>> = Vec::new();
@@ -326,6 +363,6 @@ fn is_stall(result: &JobResult, track: &Track<'_>, time_ms: &Range<u64>) -> bool
         first.point.end_ms() + MARGIN_MS / 2,
         silent_until_ms,
     );
-    wait_ms >= STALL_MIN_MS.max(2 * first.point.length_ms).max((time_ms.end - time_ms.start) / 2)
+    wait_ms >= STALL_MIN_MS.max(2 * first.point.length_ms).max((time_ms.end - time_ms.start) / 3)
         && meanwhile.measured_step(track.step, track.part).is_none()
 }

@@ -44,18 +44,19 @@ impl EvaluatedRamp<'_> {
     ) -> Option<RampStory> {
         let Some(first) = self.above.first() else {
             // The target may also die while the load falls.
-            let is_fatal = |it: &&Incident| {
-                it.symptom == Symptom::Outage
-                    && it.end == IncidentEnd::Lasted
-                    && it.period_ms.is_none()
+            let is_fatal = |incident: &&Incident| {
+                incident.symptom == Symptom::Outage
+                    && incident.end == IncidentEnd::Lasted
+                    && incident.period_ms.is_none()
             };
             let death = incidents.iter().find(is_fatal).filter(|_| trouble.is_none())?;
             return Some(self.failure_at(death.episodes.last()?.from_ms, RampTrouble::Outage));
         };
 
         let episodes = incidents.iter().flat_map(|incident| &incident.episodes);
-        let begun = episodes.filter(|it| {
-            it.from_ms < first.period.end_ms() + 1_000 && it.to_ms > first.period.start_ms()
+        let begun = episodes.filter(|episode| {
+            episode.from_ms < first.period.end_ms() + 1_000
+                && episode.to_ms > first.period.start_ms()
         });
         let onset_ms =
             begun.map(|episode| episode.from_ms).min().unwrap_or(first.period.start_ms());
@@ -64,7 +65,7 @@ impl EvaluatedRamp<'_> {
             || (first.is_overloaded()
                 && self.passed().next().is_some()
                 && !self.follows_load(onset_ms, step));
-        is_unrelated.then(|| trouble.map(|trouble| self.failure_at(onset_ms, trouble.clone())))?
+        trouble.filter(|_| is_unrelated).map(|trouble| self.failure_at(onset_ms, trouble.clone()))
     }
 
     fn failure_at(&self, at_ms: u64, trouble: RampTrouble) -> RampStory {

@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::view::thresholds::threshold_value;
 
 /// The headline names at most this many failed thresholds.
-const THRESHOLDS_NAMED_MAX: usize = 2;
+const THRESHOLDS_NAMED_MAX: usize = 3;
 
 /// The verdict with its reason.
 #[derive(Debug, Clone, Serialize)]

@@ -45,7 +45,9 @@ pub fn closing_lines(result: &JobResult, text: &str, is_terminal: bool) -> Vec<S
     let headline = full_headline(&result.summary).to_string();
     let mut screen = Screen::new(if is_terminal { Wrapping::On } else { Wrapping::Off });
     screen.sentence("", &headline);
-    if let Some(answer) = Answer::of(&result.summary, &headline) {
+    if let Some(answer) =
+        Answer::of(&result.summary, &headline).filter(|answer| !answer.is_uneventful)
+    {
         screen.sentence(" ", &answer.title);
     }
     screen.into_text().lines().map(str::to_owned).collect()

@@ -137,7 +137,7 @@ impl<'a> Told<'a> {
         // A backlog may follow, so only the start of an episode is sure to have had no success.
         if matches!(&*incident.symptom, "outage" | "stall") {
             let is_silent = self.episodes.iter().all(|episode| {
-                let core = episode.low + EDGE_SECONDS..episode.low + episode.length() / 2.0 - 0.5;
+                let core = episode.low + EDGE_SECONDS..episode.low + episode.length() / 3.0;
                 !self.attempts().any(|it| {
                     it.is_success() && core.contains(&it.arrival) && core.contains(&it.end)
                 })

@@ -76,8 +76,8 @@ fn a_queue_that_reaches_the_timeout_is_one_slowdown() {
         _ => ("", 60),
     }));
 
-    let expected = "Latency rose at +00:10 in `browse/list`: 100 of 160 requests were slow (p95 1.92 s \
-                    instead of 60.0 ms), and 60 failed, all with timeouts. The target recovered at +00:18, \
+    let expected = "Latency rose at +00:10 in `browse/list`: 60 of 160 requests failed, all with timeouts, and \
+                    100 more were slow (p95 1.92 s instead of 60.0 ms). The target recovered at +00:18, \
                     after 8 s.";
     assert_eq!(found, [expected]);
 }
@@ -137,6 +137,25 @@ fn equal_stalls_are_one_incident_with_a_period() {
 }
 
 #[test]
+fn a_wobble_before_a_stall_and_the_backlog_of_a_later_step_do_not_change_its_story() {
+    let result = steady(|second| {
+        let first = match second {
+            6..10 => 500,
+            10..14 => (14 - second) * 1_000,
+            14..17 => 700,
+            _ => 50,
+        };
+        let later = if (14..17).contains(&second) { 600 } else { 20 };
+        vec![(0, 20, vec![("", first)]), (1, 20, vec![("", later)])]
+    });
+
+    let found = findings_with_late_responses(result);
+
+    assert_eq!(openings(&found), ["Stall at +00:10"]);
+    assert!(found[0].contains("in `browse/list` and `browse/pay`"), "{found:?}");
+}
+
+#[test]
 fn irregular_slowdowns_have_no_period() {
     let result = responding(60, |second| {
         ("", if matches!(second, 11..13 | 20..22 | 48..50) { 300 } else { 70 })
@@ -164,12 +183,12 @@ fn steps_that_fail_together_are_one_incident_even_if_each_is_rare() {
 #[test]
 fn the_most_costly_incident_comes_first() {
     let found = findings(&steady(|second| {
-        let list = if (8..11).contains(&second) { 400 } else { 100 };
+        let list = if (5..8).contains(&second) { 400 } else { 100 };
         let pay = if second < 15 { 50 } else { 3_000 };
         vec![(0, 25, vec![("", list)]), (1, 1, vec![("", pay)])]
     }));
 
-    assert_eq!(openings(&found), ["Latency rose at +00:15", "Latency rose at +00:08"]);
+    assert_eq!(openings(&found), ["Latency rose at +00:15", "Latency rose at +00:05"]);
 }
 
 #[test]

@@ -15,6 +15,9 @@ pub(crate) struct Answer {
     pub(crate) details: Vec<String>,
     /// Whether it is a limit above which the target has failed.
     pub(crate) is_reached: bool,
+    /// Whether it only says that nothing has drifted, which incidents do not change.
+    #[serde(skip)]
+    pub(crate) is_uneventful: bool,
 }
 
 impl Answer {
@@ -26,16 +29,26 @@ impl Answer {
         }
         if let Some(spike) = &summary.spike {
             let details = spike_details(spike, start_ms);
-            return Some(Self { title: spike_title(spike), details, is_reached: false });
+            return Some(Self {
+                title: spike_title(spike),
+                details,
+                is_reached: false,
+                is_uneventful: false,
+            });
         }
 
         // A ramp that leads to a long hold without trouble is only the start of a soak.
-        let is_uneventful =
+        let has_no_limit =
             summary.ramp.as_ref().is_none_or(|ramp| ramp.ended == Some(RampEnd::NotReached));
-        match summary.soak.as_ref().filter(|_| is_uneventful) {
+        match summary.soak.as_ref().filter(|_| has_no_limit) {
             Some(soak) => {
                 let details = soak_details(soak, start_ms);
-                Some(Self { title: soak_title(soak).to_owned(), details, is_reached: false })
+                Some(Self {
+                    title: soak_title(soak).to_owned(),
+                    details,
+                    is_reached: false,
+                    is_uneventful: !soak.is_worse,
+                })
             }
             None => summary.ramp.as_ref().map(Self::of_ramp),
         }
@@ -49,7 +62,12 @@ impl Answer {
         let bottleneck = search.bottleneck.as_ref().map(|bottleneck| &bottleneck.text);
         let details = result.into_iter().chain(bottleneck).chain(search.broke.first());
         let details = details.map(|text| plain(text));
-        Some(Self { title: title(is_reached, &load), details: details.collect(), is_reached })
+        Some(Self {
+            title: title(is_reached, &load),
+            details: details.collect(),
+            is_reached,
+            is_uneventful: false,
+        })
     }
 
     fn of_ramp(ramp: &Ramp) -> Self {
@@ -69,7 +87,7 @@ impl Answer {
         });
         let details =
             [format!("{}.", ramp.text)].into_iter().chain(advice).map(|text| plain(&text));
-        Self { title, details: details.collect(), is_reached }
+        Self { title, details: details.collect(), is_reached, is_uneventful: false }
     }
 }
 
