@@ -14,7 +14,7 @@ use crate::statistics::median;
 /// this fraction of the longer trouble in total.
 const TOGETHER_MS: u64 = 2_500;
 const TOGETHER_FRACTION: f64 = 0.3;
-/// Events are alike if their lengths, and their costs per request, differ by at most this factor.
+/// Events are alike if their lengths, waits, and costs per request differ by at most this factor.
 const ALIKE_FACTOR: f64 = 4.0;
 /// Events are periodic if their distances differ from the median by at most this fraction.
 const PERIOD_FRACTION: f64 = 0.15;
@@ -53,6 +53,11 @@ impl<'a> Event<'a> {
 
     fn cost(&self) -> f64 {
         self.troubles.iter().map(Trouble::cost).sum()
+    }
+
+    fn longest_wait_ms(&self) -> f64 {
+        let periods = self.troubles.iter().flat_map(|trouble| &trouble.periods);
+        periods.map(|period| period.longest_ms).max().unwrap_or(0) as f64
     }
 
     fn has_step(&self, track: &Track<'_>) -> bool {
@@ -104,6 +109,7 @@ impl<'a> Event<'a> {
             && has_failures(self) == has_failures(other)
             && is_alike(self.length_ms(), other.length_ms())
             && is_alike(cost_per_request(self), cost_per_request(other))
+            && (has_failures(self) || is_alike(self.longest_wait_ms(), other.longest_wait_ms()))
     }
 
     /// The time for which all requests would have to be bad to equal it, or else its longest wait.
