@@ -85,7 +85,12 @@ pub(crate) fn find_ramp_limit(
 
     let end_index = first_lasting_problem(&levels).unwrap_or(levels.len());
     let (below, above) = levels.split_at(end_index);
-    let ramp = EvaluatedRamp { result, curve, below, above };
+    let starts = incidents
+        .iter()
+        .filter(|incident| !incident.is_at_start)
+        .flat_map(|incident| &incident.episodes);
+    let calm_until_ms = starts.map(|episode| episode.from_ms).min().unwrap_or(u64::MAX);
+    let ramp = EvaluatedRamp { result, curve, below, above, calm_until_ms };
 
     let passed = ramp.highest_passed();
     let holds = passed.map(|(level, load)| ramp.sustained(level, load)).filter(|load| *load > 0.0);
@@ -201,6 +206,8 @@ struct EvaluatedRamp<'a> {
     curve: LoadCurve<'a>,
     below: &'a [Level<'a>],
     above: &'a [Level<'a>],
+    /// The start of the first incident that follows a normal time.
+    calm_until_ms: u64,
 }
 
 impl<'a> EvaluatedRamp<'a> {
@@ -210,7 +217,10 @@ impl<'a> EvaluatedRamp<'a> {
 
     /// The lowest loads that have passed, which show how the target behaves without strain.
     fn calm_periods(&self) -> impl Iterator<Item = &'a PeriodStats<'a>> + use<'a> {
-        self.passed().take(self.below.len().div_ceil(8)).map(|level| &level.period)
+        let before_incident =
+            self.passed().filter(|level| level.period.end_ms() <= self.calm_until_ms);
+        let count = before_incident.count().min(self.below.len().div_ceil(8)).max(1);
+        self.passed().take(count).map(|level| &level.period)
     }
 
     fn problem(&self) -> Option<&Problem> {

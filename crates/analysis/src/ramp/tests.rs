@@ -77,6 +77,18 @@ fn refused_requests_are_not_sustained_even_if_no_threshold_counts_them() {
 }
 
 #[test]
+fn refusals_that_begin_early_in_the_ramp_are_not_usual_errors() {
+    let result = ramp_against(|_, planned| Served {
+        failures: planned.saturating_sub(40),
+        ..Served::all(planned.min(40))
+    });
+
+    let ramp = limit_of(&result);
+
+    assert!((36.0..=42.0).contains(&ramp.holds.unwrap()), "{ramp:?}");
+}
+
+#[test]
 fn a_burst_that_lasts_until_the_last_second_does_not_raise_the_limit() {
     // With 145/s and a burst of 145, the last five seconds need 150 more requests than the rate allows.
     let result = ramp_against(|second, planned| {
