@@ -75,8 +75,6 @@ impl Answer {
         let users = ramp.users.or(ramp.holds.filter(|_| ramp.unit == RampUnit::Vus));
         let title = match ramp.holds.map(|holds| load_text(users, ramp.requests_per_second, holds))
         {
-            // Earlier releases have stored the load before an outage.
-            _ if ramp.ended == Some(RampEnd::Outage) => "Limit: unknown".to_owned(),
             Some(load) if ramp.upper_bound.is_some() => format!("Limit: at least {load}"),
             Some(load) => title(is_reached, &load),
             None => "Limit: unknown".to_owned(),
