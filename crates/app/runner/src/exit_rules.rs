@@ -112,7 +112,11 @@ fn as_in_locust(own: Exit, JobResult { plan, summary, .. }: &JobResult, end: Loc
     let has_thresholds = !plan.thresholds.is_empty();
     let has_rate = plan.workflows.iter().any(|workflow| workflow.load.kind() == LoadKind::Arrivals);
     let is_only_stopped = if has_thresholds || has_rate {
+        // A stop that cuts a shape short is known only to the client.
+        let is_unproven =
+            |verdict: &ClientVerdict| matches!(verdict, ClientVerdict::Unproven { .. });
         matches!(summary.objections[..], [] | [Objection::EndedEarly { .. }])
+            && !summary.client_verdicts().iter().any(is_unproven)
     } else {
         summary.objections.iter().all(Objection::is_about_stop)
     };
