@@ -4,6 +4,6 @@ mod plans;
 #[cfg(feature = "processes")]
 mod processes;
 
-pub use plans::{plan, workflow};
+pub use plans::{SCRIPT_BUNDLE, plan, script_plan, workflow};
 #[cfg(feature = "processes")]
 pub use processes::*;

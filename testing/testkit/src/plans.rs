@@ -3,7 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hyperscale_plan::{Load, PLAN_FORMAT, Plan, StepName, Workflow};
+use hyperscale_model::BlobHash;
+use hyperscale_plan::{
+    Action, Load, PLAN_FORMAT, Plan, Script, ScriptIndex, ScriptPart, ScriptStep, Step, StepIndex,
+    StepName, Workflow,
+};
 
 /// Four VUs without steps for 20 s, with a graceful stop of 5 s.
 pub fn workflow(name: &str) -> Workflow {
@@ -57,4 +61,29 @@ pub fn plan(workflows: Vec<Workflow>) -> Plan {
         source: None,
         invocation: None,
     }
+}
+
+/// The blob of the script in a [`script_plan`]. No engine can run it.
+pub const SCRIPT_BUNDLE: &[u8] = b"a script";
+
+/// A plan whose workflows are the scenarios of a script.
+pub fn script_plan(mut workflows: Vec<Workflow>) -> Plan {
+    let call = ScriptStep {
+        step: StepIndex(0),
+        script: ScriptIndex(0),
+        is_interrupted_on_cancel: false,
+        function: "default".to_owned(),
+        argument: None,
+        result: None,
+        part: ScriptPart::Iteration,
+        env: BTreeMap::new(),
+        tags: Default::default(),
+    };
+    for workflow in &mut workflows {
+        let action = Action::Script(Box::new(call.clone()));
+        workflow.steps = vec![Step { when: None, name: None, action }];
+    }
+
+    let script = Script { bundle: BlobHash::of(SCRIPT_BUNDLE), files: Vec::new() };
+    Plan { scripts: vec![script], ..plan(workflows) }
 }

@@ -11,7 +11,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use hyperscale_model::{AttemptId, ClientId, NodeId, PartId, ShardIndex, WorkflowIndex};
-use hyperscale_plan::{Capabilities, CoreEstimate, Slice};
+use hyperscale_plan::{Capabilities, Slice};
 use hyperscale_wire::Lack;
 
 use crate::placement::{Allocation, Candidate, take_cores, total_cores};
@@ -32,6 +32,8 @@ pub(crate) struct Holder {
     pub(crate) client: Option<ClientId>,
     /// Thousandths of the core that it needs, if other jobs may share that core.
     pub(crate) portion: Option<u32>,
+    /// See [`Claimant::is_predictable`].
+    pub(crate) is_predictable: bool,
     /// Set if its job is paused, and it would release its cores to another job.
     pub(crate) is_idle: bool,
     /// Set if its successor is placed, and it only finishes its iterations.
@@ -66,6 +68,13 @@ impl HeldAllocation {
         self.holders.iter().any(|holder| holder.client.as_ref() == client)
     }
 
+    /// Whether the part and another job on these cores could disturb each other.
+    fn is_bad_company_for(&self, claimant: Claimant<'_>) -> bool {
+        let mut of_other_jobs =
+            self.holders.iter().filter(|holder| holder.attempt.shard.part_id() != claimant.part);
+        of_other_jobs.any(|holder| !(holder.is_predictable && claimant.is_predictable))
+    }
+
     /// Sum of the portions of its unpaused attempts; `None` if it cannot be shared.
     pub(crate) fn portions(&self) -> Option<u32> {
         let mut sum = 0;
@@ -90,6 +99,8 @@ pub(crate) struct Claimant<'a> {
     /// Core limit of the client.
     pub(crate) allowance: Option<u32>,
     pub(crate) needs: &'a Capabilities,
+    /// Set if the plan shows how much the job computes. Any other job can hold up its core.
+    pub(crate) is_predictable: bool,
     /// Set if the part waits while no worker can run it. Otherwise it fails.
     pub(crate) waits_for_fit_worker: bool,
 }
@@ -309,8 +320,8 @@ impl CorePool {
         take_cores(cores, &mut workers, 1)
     }
 
-    /// A shared core with room for `portion`: one of the same part, else of the same client, else
-    /// the emptiest.
+    /// A shared core with room for `portion`: one of the same part, else one without bad company,
+    /// else one of the same client, else the emptiest.
     pub(crate) fn shared_allocation(
         &self,
         claimant: Claimant<'_>,
@@ -330,16 +341,16 @@ impl CorePool {
         let best = suitable.min_by_key(|held| {
             let is_new_to_part = !held.has_part(claimant.part);
             let is_new_to_client = !held.has_client(claimant.client);
-            (is_new_to_part, is_new_to_client, held.portions(), held.allocation.id)
+            let is_bad_company = held.is_bad_company_for(claimant);
+            (is_new_to_part, is_bad_company, is_new_to_client, held.portions(), held.allocation.id)
         });
         best.map(|held| held.allocation)
     }
 
     /// Finds a core for a small load.
     ///
-    /// A load with a reliable estimate, or whose part has a core already, prefers a shared core, so
-    /// that whole cores stay free. Any other load could disturb its neighbors, and shares only if
-    /// no core is free.
+    /// It prefers a shared core, so that whole cores stay free. But two jobs that could disturb each
+    /// other share only if no core is free, whichever of them came first.
     pub(crate) fn place_small(
         &self,
         claimant: Claimant<'_>,
@@ -347,19 +358,18 @@ impl CorePool {
         slice: &Slice,
     ) -> Option<Placement> {
         let portion = portion(workflow, slice);
-        let on_shared_core =
-            || Some(self.shared_allocation(claimant, portion)?.placement(slice.clone()));
+        let shared = self.shared_allocation(claimant, portion);
+        let on_shared_core = || Some(shared?.placement(slice.clone()));
         let on_free_core = || {
             let selected = self.select_cores(claimant, self.cores_allowed(claimant).min(1));
             Some(selected.first()?.placement(slice.clone()))
         };
 
-        let has_allocation = self.allocations_of(claimant.part).next().is_some();
-        let placement = if has_allocation || CoreEstimate::of(workflow, slice).is_known {
-            on_shared_core().or_else(on_free_core)?
-        } else {
-            on_free_core().or_else(on_shared_core)?
-        };
+        let held = shared.and_then(|allocation| self.allocations.get(&allocation.id));
+        let is_good_fit = held
+            .is_some_and(|held| held.has_part(claimant.part) || !held.is_bad_company_for(claimant));
+        let placement =
+            if is_good_fit { on_shared_core()? } else { on_free_core().or_else(on_shared_core)? };
         Some(Placement { portion: Some(portion), ..placement })
     }
 
@@ -406,7 +416,14 @@ impl CorePool {
         let id = shared_allocation.unwrap_or(attempt);
         let allocation = Allocation { id, worker, incarnation, cores, attempts: 0 };
         let client = claimant.client.cloned();
-        let holder = Holder { attempt, client, portion, is_idle: false, is_handing_over: false };
+        let holder = Holder {
+            attempt,
+            client,
+            portion,
+            is_predictable: claimant.is_predictable,
+            is_idle: false,
+            is_handing_over: false,
+        };
         self.add_holder(allocation, holder, true);
     }
 

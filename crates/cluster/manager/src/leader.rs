@@ -40,6 +40,7 @@ mod proposals;
 mod queue;
 mod reports;
 mod schedule;
+mod shared_turns;
 mod standby;
 mod successor;
 mod supply;

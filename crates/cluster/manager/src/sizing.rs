@@ -102,6 +102,13 @@ pub(crate) fn portion(workflow: &Workflow, slice: &Slice) -> u32 {
     CoreEstimate::of(workflow, slice).least.max(PORTION_MIN)
 }
 
+/// Whether the plan states the pace and all requests of each load.
+pub(crate) fn is_predictable(plan: &Plan) -> bool {
+    let mut loads =
+        plan.workflows.iter().filter(|workflow| !matches!(workflow.load, Load::Once { .. }));
+    loads.all(|workflow| CoreEstimate::of(workflow, &Slice::whole()).is_known)
+}
+
 /// Whether a part may share a core with other jobs. One that requests cores or workers never does,
 /// and neither does one that compares two builds.
 pub(crate) fn is_small(plan: &Plan, slice: &Slice) -> bool {

@@ -129,8 +129,9 @@ impl Test {
         let latest = if kind == Kind::Local { 120_000 } else { 360_000 };
         let submit_at = Time::from_millis(between(random, 1_500, latest));
         let steers = draw_steers(random, &plan);
-        let blobs = draw_data(&mut random.fork(), &mut plan);
+        let mut blobs = draw_data(&mut random.fork(), &mut plan);
         draw_clean_ups(submit_at, &mut plan);
+        blobs.extend(make_scenarios(&mut plan));
         Self { plan, blobs, submit_at, cancel, steers, commands: Vec::new(), secret }
     }
 
@@ -237,6 +238,21 @@ fn draw_workflow(random: &mut SplitMix, index: usize, steps: &mut Vec<StepName>)
     workflow.graceful_stop = Duration::from_millis(between(random, 0, 5_000));
     workflow.cores = random.chance(0.4).then(|| between_u32(random, 1, 6));
     workflow
+}
+
+/// Turns half of the delayed workflows into scenarios of a script, which managers prepare ahead.
+/// Returns the blob of the script.
+fn make_scenarios(plan: &mut Plan) -> Option<Bytes> {
+    let model = hyperscale_testkit::script_plan(vec![hyperscale_testkit::workflow("model")]);
+    let call = model.workflows.first()?.steps.first()?;
+
+    for workflow in &mut plan.workflows {
+        if workflow.start_after.subsec_millis() % 2 == 1 {
+            workflow.steps.insert(0, call.clone());
+            plan.scripts.clone_from(&model.scripts);
+        }
+    }
+    (!plan.scripts.is_empty()).then(|| hyperscale_testkit::SCRIPT_BUNDLE.into())
 }
 
 /// Draws a small load of up to 25 s. All types of load are equally likely.

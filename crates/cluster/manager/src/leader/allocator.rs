@@ -10,6 +10,7 @@ use hyperscale_wire::Lack;
 use crate::core_pool::{Claimant, CorePool, Holder, SHARED_MAX};
 use crate::placement::Allocation;
 use crate::refusals::{has_had_fit_worker, unfit_workers};
+use crate::sizing::is_predictable;
 use crate::state::{Attempt, Part};
 use crate::{Leadership, Manager};
 
@@ -87,6 +88,9 @@ impl Manager {
             attempt: id,
             client: part.tenant.client.clone(),
             portion: attempt.portion,
+            // Only small jobs have neighbors.
+            is_predictable: attempt.portion.is_some()
+                && self.plans.get(&part.plan).is_some_and(|plan| is_predictable(plan)),
             // An idle attempt is paused, and would release its cores to another job.
             is_idle: has_report && self.is_idle(id, part),
             is_handing_over: attempt.handed_over_at.is_some(),
@@ -113,6 +117,7 @@ impl<'a> Claimant<'a> {
             workers_max: plan.run.workers,
             allowance: part.tenant.cores_max,
             needs: &plan.needs,
+            is_predictable: is_predictable(plan),
             waits_for_fit_worker: has_had_fit_worker(part),
         }
     }

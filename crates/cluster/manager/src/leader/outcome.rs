@@ -39,7 +39,7 @@ impl WorkflowView<'_> {
         if needs_success && let Some(name) = self.unsuccessful_dependency() {
             return Some(EndStatus::Skipped { because: name });
         }
-        if !self.is_ready(clock) {
+        if !self.needs_workers(clock) {
             return None;
         }
         if needs_success && let Some(name) = self.missing_published_value() {
@@ -48,7 +48,7 @@ impl WorkflowView<'_> {
 
         // A load that continues that of another datacenter can be over before it has cores.
         let has_nothing_to_do = !has_work(self.planned, &self.part.slice) || self.is_over();
-        has_nothing_to_do.then_some(EndStatus::Completed)
+        (has_nothing_to_do && self.is_ready(clock)).then_some(EndStatus::Completed)
     }
 
     fn dependencies(&self) -> impl Iterator<Item = Self> {

@@ -15,9 +15,10 @@ use hyperscale_plan::{CoreSpread, Plan};
 use hyperscale_wire::Lack;
 
 use super::allocator::CoreDemand;
+use super::shared_turns::hosts_of;
 use super::workflow_view::WorkflowView;
 use crate::Manager;
-use crate::core_pool::{Claimant, CorePool};
+use crate::core_pool::{Claimant, CorePool, Holder};
 use crate::placement::{Candidate, CoreRequest, place, share, total_cores};
 use crate::sizing::{
     Sizing, cores_at_start, is_small, limit_before_commands, portion, useful_cores,
@@ -32,13 +33,22 @@ pub(super) struct ReadyPart<'a> {
     pub(super) workflows: Vec<WorkflowView<'a>>,
 }
 
+impl ReadyPart<'_> {
+    /// The same part without the workflows that can use the cores of another one.
+    fn without_guests(&self) -> Self {
+        let workflows = self.workflows.iter().zip(hosts_of(&self.workflows));
+        let workflows = workflows.filter(|(_, host)| host.is_none()).map(|(view, _)| *view);
+        Self { workflows: workflows.collect(), ..*self }
+    }
+}
+
 /// The shards of each ready workflow; empty if it is not placed in this review.
 type Placements = Vec<Vec<Placement>>;
 
 impl Manager {
     /// The cores that a part needs to start its ready workflows.
     pub(super) fn core_demand(&self, ready: &ReadyPart<'_>) -> CoreDemand {
-        let ReadyPart { id, part, plan, workflows } = ready;
+        let ReadyPart { id, part, plan, workflows } = &ready.without_guests();
         let one_core =
             CoreDemand { part: *id, cores: 1, portion: None, lack: Lack::Cores, is_running: false };
 
@@ -73,23 +83,30 @@ impl Manager {
         let shortage = pool.shortage_for(claimant);
         let is_small = demand.portion.is_some();
 
-        let mut placed = if is_small {
-            vec![Vec::new(); ready.workflows.len()]
-        } else {
-            self.place_on_own_cores(now, pool, ready, demand.cores, parts_behind)?
-        };
+        let hosts = hosts_of(&ready.workflows);
+        let mut placed = vec![Vec::new(); ready.workflows.len()];
+        if !is_small {
+            let of_hosts = ready.without_guests();
+            let own = self.place_on_own_cores(now, pool, &of_hosts, demand.cores, parts_behind)?;
+            let slots = placed.iter_mut().zip(&hosts).filter(|(_, host)| host.is_none());
+            for ((slot, _), shards) in slots.zip(own) {
+                *slot = shards;
+            }
+        }
         // These are the first shards of their workflows, so they are numbered from 0.
         for (view, shards) in ready.workflows.iter().zip(&placed) {
             pool.reserve_shards(claimant, view.index, 0, shards);
         }
 
         // The remaining workflows share cores, including those that were just reserved.
-        for (view, shards) in ready.workflows.iter().zip(&mut placed) {
+        for ((view, shards), host) in ready.workflows.iter().zip(&mut placed).zip(hosts) {
             if !shards.is_empty() {
                 continue;
             }
             if is_small {
                 shards.extend(pool.place_small(claimant, view.planned, &view.part.slice));
+            } else if let Some(host) = host {
+                *shards = place_on_cores_of_host(pool, view, &ready.workflows[host]);
             }
             if shards.is_empty() {
                 let portion = is_small.then(|| portion(view.planned, &view.part.slice));
@@ -227,6 +244,21 @@ fn check_worker_count(
     // Each further worker takes at least one core of the client's limit.
     let is_allowed = pool.allowance(claimant) >= required.saturating_sub(already_used);
     Err(if is_allowed { Lack::Workers } else { Lack::Allowance })
+}
+
+/// Places a workflow on as many of its host's cores as it can use; empty if the host has none yet.
+fn place_on_cores_of_host(
+    pool: &CorePool,
+    view: &WorkflowView<'_>,
+    host: &WorkflowView<'_>,
+) -> Vec<Placement> {
+    let is_host = |holder: &Holder| holder.attempt.shard.workflow == host.index;
+    let allocations = (pool.allocations_of(view.part_id))
+        .filter(|held| held.holders.iter().any(is_host))
+        .map(|held| held.allocation);
+
+    let request = CoreRequest { cores: Some(u32::MAX), ..core_request(view) };
+    share(&request, 0, allocations.collect())
 }
 
 /// Places a workflow on the cores that its part already holds; empty if the part holds none.

@@ -7,7 +7,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use hyperscale_model::{AttemptId, NodeId, OverloadState, PartId, SlowWork, Time, extension_after};
+use hyperscale_model::{
+    AttemptId, NodeId, OverloadState, PartId, SlowWork, Time, WorkflowIndex, extension_after,
+};
 use hyperscale_plan::Plan;
 use hyperscale_wire::{AttemptPhase, AttemptReport, Extension};
 
@@ -63,6 +65,7 @@ impl Part {
 
     /// The job time at which the part would end if its slow work finished right now, at `elapsed`.
     fn earliest_end(&self, plan: &Plan, elapsed: Duration) -> Duration {
+        let clock = self.clock(plan);
         let expected_end = plan.expected_end(|index| {
             let Some((workflow, planned)) =
                 self.workflows.get(index).zip(plan.workflows.get(index))
@@ -71,10 +74,12 @@ impl Part {
             };
 
             // A fixed number of iterations has no planned duration. Like a workflow that is being
-            // prepared, it counts as starting now.
+            // prepared, it counts as starting as soon as it is due.
+            let delay =
+                u16::try_from(index).ok().and_then(|it| clock.due_in(WorkflowIndex(it), elapsed));
             let started = match workflow.started {
                 Some(started) if planned.load.iterations().is_none() => Some(started),
-                Some(_) | None => workflow.is_placed().then_some(elapsed),
+                Some(_) | None => workflow.is_placed().then(|| elapsed + delay.unwrap_or_default()),
             };
             (started, workflow.ended_at())
         });

@@ -197,7 +197,7 @@ impl Manager {
             WorkflowState::Ended(status.clone())
         } else if workflow.started.is_some() {
             WorkflowState::Running
-        } else if workflow.is_placed() {
+        } else if workflow.is_placed() && (!has_plan || view.is_ready(clock)) {
             WorkflowState::Placed
         } else if has_plan && part.started.is_some() && view.is_ready(clock) {
             WorkflowState::Ready

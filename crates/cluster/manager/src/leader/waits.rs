@@ -132,7 +132,10 @@ impl Manager {
             _ if is_stopping => Some(elapsed),
             Some(_) if releases_on_demand => Some(elapsed),
             Some(started) => part.pauses.job_time(started, duration),
-            None => Some(elapsed + self.config.start_margin + duration),
+            None => {
+                let delay = part.clock(view.plan).due_in(index, elapsed).unwrap_or_default();
+                Some(elapsed + delay + self.config.start_margin + duration)
+            }
         };
         Stage::Running { cores: Vec::new(), until }
     }

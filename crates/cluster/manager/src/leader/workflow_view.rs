@@ -6,7 +6,7 @@ use std::time::Duration;
 use hyperscale_model::{
     Abort, AttemptId, AttemptNumber, EndStatus, PartId, ShardIndex, WorkflowIndex,
 };
-use hyperscale_plan::{Action, Plan, ScriptPart, TestClock};
+use hyperscale_plan::{Action, Plan, ScriptPart, ScriptStep, TestClock};
 use hyperscale_wire::{StopMode, StopReason};
 
 use crate::placement::has_work;
@@ -120,9 +120,7 @@ impl<'a> WorkflowView<'a> {
     /// As in k6, these stops interrupt `setup()` and the scenarios of a script, and `teardown()`
     /// runs at once.
     fn is_interrupted_by(&self, reason: &StopReason) -> bool {
-        let Some(Action::Script(call)) = self.planned.steps.first().map(|step| &step.action) else {
-            return false;
-        };
+        let Some(call) = self.script_call() else { return false };
         matches!(call.part, ScriptPart::Setup | ScriptPart::Iteration)
             && match reason {
                 StopReason::Threshold { .. } => true,
@@ -137,10 +135,29 @@ impl<'a> WorkflowView<'a> {
         clock.due_in(self.index, self.elapsed) == Some(Duration::ZERO)
     }
 
+    /// Whether its VUs run init code, which can take long, and blocks their cores meanwhile. They do
+    /// that before the load begins, even if the workflow starts later.
+    pub(super) fn prepares_ahead(&self) -> bool {
+        self.script_call().is_some_and(|call| call.part == ScriptPart::Iteration)
+    }
+
+    fn script_call(&self) -> Option<&ScriptStep> {
+        match &self.planned.steps.first()?.action {
+            Action::Script(call) => Some(call),
+            _ => None,
+        }
+    }
+
+    /// Whether it is time to prepare the workflow.
+    pub(super) fn needs_workers(&self, clock: &TestClock) -> bool {
+        let delay = clock.due_in(self.index, self.elapsed);
+        delay.is_some_and(|delay| delay.is_zero() || self.prepares_ahead())
+    }
+
     /// Whether the workflow could be placed now.
     pub(super) fn awaits_cores(&self, clock: &TestClock) -> bool {
         let is_waiting = !self.workflow.is_placed() && self.workflow.ended.is_none();
-        is_waiting && self.stop().is_none() && self.is_ready(clock)
+        is_waiting && self.stop().is_none() && self.needs_workers(clock)
     }
 
     /// Whether the load's duration has passed.

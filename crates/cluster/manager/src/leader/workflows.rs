@@ -3,7 +3,7 @@
 //! | workflow | condition | step |
 //! |---|---|---|
 //! | waiting | It is stopped, is skipped, or has no load here | Propose its end |
-//! | placed | Workers have accepted all shards | Propose its start |
+//! | placed | It is due, and workers have accepted all shards | Propose its start |
 //! | placed or running | The test has aborted | Propose a stop of the part |
 //! | placed or running | All shards are done | Propose its end |
 //!
@@ -75,7 +75,7 @@ impl Manager {
         }
 
         if view.workflow.is_placed() {
-            self.review_placed_workflow(view, review);
+            self.review_placed_workflow(view, clock, review);
             return;
         }
 
@@ -94,7 +94,12 @@ impl Manager {
         }
     }
 
-    fn review_placed_workflow(&self, view: &WorkflowView<'_>, review: &mut PartReview<'_>) {
+    fn review_placed_workflow(
+        &self,
+        view: &WorkflowView<'_>,
+        clock: &TestClock,
+        review: &mut PartReview<'_>,
+    ) {
         // Stop the whole part first; the final status of its workflows depends on that. An abort is
         // the test's own request to end the job, recorded when its attempt was closed.
         if view.part.stop.is_none()
@@ -136,7 +141,8 @@ impl Manager {
             }
         }
 
-        if stop_mode.is_none() && view.workflow.started.is_none() && self.can_start(view) {
+        let is_due = view.workflow.started.is_none() && view.is_ready(clock);
+        if stop_mode.is_none() && is_due && self.can_start(view) {
             review.entries.push(self.start_entry(review.now, view));
         }
     }

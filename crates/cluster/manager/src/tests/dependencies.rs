@@ -514,3 +514,58 @@ fn dag_02_a_workflow_that_failed_in_another_datacenter_has_its_dependents_skippe
     let ends = fleet.ends();
     assert_eq!(ends, [EndStatus::Completed, EndStatus::Skipped { because: "a".to_owned() }]);
 }
+
+/// Runs scenarios of 20 s, each with its number of VUs and its start in seconds, until all are placed.
+fn scenarios(vus_and_starts: &[(u32, u64)], workers: u64) -> FakeWorkers {
+    let workflows = vus_and_starts.iter().map(|&(vus, start)| Workflow {
+        load: Load::ConstantVus { vus, duration: seconds(20) },
+        start_after: seconds(start),
+        ..workflow(&format!("at {start}"), After::default())
+    });
+    let plan = hyperscale_testkit::script_plan(workflows.collect());
+    let mut bench = Bench::new();
+    bench.input(Input::Blob { bytes: hyperscale_testkit::SCRIPT_BUNDLE.into() });
+
+    let endings = vec![(Ending::Completes, seconds(20)); vus_and_starts.len()];
+    let mut fleet = FakeWorkers::with(bench, &plan, endings, workers);
+    fleet.step();
+    fleet
+}
+
+#[test]
+fn a_later_scenario_is_prepared_before_the_load_and_starts_when_it_is_due() {
+    let mut fleet = scenarios(&[(10, 0), (100, 12)], 2);
+    assert!(fleet.bench.part().workflows.iter().all(|workflow| workflow.is_placed()));
+
+    fleet.finish(seconds(120)).unwrap();
+
+    let started = |index: usize| fleet.bench.part().workflows[index].started.unwrap();
+    let delay = started(1) - started(0);
+    assert!((seconds(12)..seconds(13)).contains(&delay), "{delay:?}");
+    assert_eq!(fleet.ends(), [EndStatus::Completed, EndStatus::Completed]);
+}
+
+#[test]
+fn scenarios_that_follow_each_other_use_the_cores_of_the_largest() {
+    let mut alone = scenarios(&[(2_000, 0)], 4);
+    let mut in_turns = scenarios(&[(1, 0), (2_000, 20), (2_000, 40), (2_000, 60)], 4);
+
+    let cores_of = |fleet: &FakeWorkers, index: u16| -> u32 {
+        let attempts = fleet.bench.manager.state().open_attempts_of(part());
+        attempts.filter(|(id, _)| id.shard.workflow.0 == index).map(|(_, it)| it.cores).sum()
+    };
+    let needed = cores_of(&alone, 0);
+    assert!(needed > 1);
+    assert_eq!([1, 2, 3].map(|index| cores_of(&in_turns, index)), [needed; 3]);
+    assert_eq!(in_turns.bench.free_cores(), alone.bench.free_cores());
+}
+
+#[test]
+fn a_stop_ends_a_scenario_that_is_prepared_and_not_yet_due() {
+    let mut fleet = scenarios(&[(10, 0), (10, 3_600)], 2);
+
+    fleet.bench.stop(StopMode::Graceful);
+
+    assert!(fleet.finish(seconds(10)).is_some());
+    assert_eq!(fleet.bench.part().workflows[1].started, None);
+}

@@ -398,3 +398,26 @@ fn the_first_vus_of_directed_workflows_run_on_different_workers() {
         assert_eq!(workers.len(), 3, "with a peak of {max_vus}");
     }
 }
+
+#[test]
+fn a_script_shares_a_core_with_another_job_only_if_none_is_free() {
+    let script = hyperscale_testkit::script_plan(rate(1.0).workflows);
+    for plans in [[&script, &rate(20.0)], [&rate(20.0), &script]] {
+        let mut bench = Bench::with_workers(1);
+        bench.input(Input::Blob { bytes: hyperscale_testkit::SCRIPT_BUNDLE.into() });
+
+        bench.submit(1, ANN, plans[0]);
+        bench.submit(2, ("bob", None), plans[1]);
+        bench.submit(3, ("cy", None), &rate(20.0));
+        bench.submit(4, ("dan", None), &script);
+
+        let core_of = |number| {
+            let mut attempts = bench.manager.state().open_attempts_of(job(number));
+            attempts.next().unwrap().1.allocation
+        };
+        let of_yaml = if plans[0].scripts.is_empty() { 1 } else { 2 };
+        assert_ne!(core_of(1), core_of(2));
+        assert_eq!(core_of(3), core_of(of_yaml));
+        assert_eq!(bench.cores_of(4), [1]);
+    }
+}
