@@ -33,9 +33,7 @@ def check_summary(case: Case, run: Run) -> Iterator[str]:
     if run.client is run.client.reference:
         return
 
-    # The API reference says that the connections of "Python's own clients are not included".
-    is_sent_by_python = run.client is Client.LOCUSTFILE and case.locust_user == "FastHttpUser"
-    most = 0 if is_sent_by_python else len(run.connections)
+    most = len(run.connections)
     # The server can accept a connection whose VU is interrupted before it learns of that.
     least = min(most, len(run.used_connections)) if case.interrupts_iterations else most
     if run.reported_connections is None or not least <= run.reported_connections <= most:

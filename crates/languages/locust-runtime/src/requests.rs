@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use hyperscale_engine::{DeferredRequest, Timeouts};
+use hyperscale_engine::{DeferredRequest, ExchangeTimes, Timeouts};
 use hyperscale_metrics::OwnLimit;
 use hyperscale_model::Outcome;
 use hyperscale_net::{Failure, FailureKind, clock};
@@ -55,7 +55,7 @@ enum State {
 
 /// The content of a response frame.
 struct Response<'a> {
-    duration: Duration,
+    times: ExchangeTimes,
     ending: Ending,
     /// 0 if no status has arrived.
     status: u16,
@@ -66,7 +66,7 @@ struct Response<'a> {
 
 impl Response<'_> {
     const DECLINED: Self = Self {
-        duration: Duration::ZERO,
+        times: ExchangeTimes { until_head: Duration::ZERO, whole: Duration::ZERO },
         ending: Ending::Declined,
         status: 0,
         head: &[],
@@ -121,7 +121,7 @@ impl Requests {
             let protocols = trusted.as_deref().unwrap_or(&user.class.run.protocols);
             // Concurrent requests of one user each take their own set of connections.
             let mut connections = user.take_connections(pool);
-            let (duration, failure) = tokio::select! {
+            let (times, failure) = tokio::select! {
                 biased;
                 signal = interrupted => {
                     // If the sender was only dropped, the request counts as cancelled.
@@ -133,7 +133,7 @@ impl Requests {
                 end = call.exchange(protocols, &mut connections, ready, timeouts) => end,
             };
             user.keep_connections(pool, connections);
-            requests.on_exchanged(number, &user, call, duration, failure);
+            requests.on_exchanged(number, &user, call, times, failure);
         });
     }
 
@@ -160,7 +160,7 @@ impl Requests {
         number: u32,
         user: &User,
         call: Box<DeferredRequest>,
-        duration: Duration,
+        times: ExchangeTimes,
         failure: Option<Failure>,
     ) {
         // The user's VU passes these problems to the engine when the task ends. `unsent` is the
@@ -182,7 +182,7 @@ impl Requests {
         };
         let status = call.trace().status.get().unwrap_or(0);
         let response =
-            Response { duration, ending, status, head: &kept.head, body: &kept.body, error };
+            Response { times, ending, status, head: &kept.head, body: &kept.body, error };
         self.respond(number, &response);
 
         if let Some(open) = self.open.borrow_mut().get_mut(&number) {
@@ -193,8 +193,9 @@ impl Requests {
     /// Sends a response frame, in the layout of `RESPONSE_FIELDS` in `frames.py`.
     fn respond(&self, number: u32, response: &Response<'_>) {
         let lengths = [frames::length(response.head.len()), frames::length(response.body.len())];
-        let parts: [&[u8]; 7] = [
-            &response.duration.as_secs_f64().to_le_bytes(),
+        let parts: [&[u8]; 8] = [
+            &response.times.whole.as_secs_f64().to_le_bytes(),
+            &response.times.until_head.as_secs_f64().to_le_bytes(),
             &[response.ending as u8],
             &response.status.to_le_bytes(),
             lengths.as_flattened(),

@@ -27,12 +27,10 @@ const DIRECTORY_PREFIX: &str = "hyperscale-python-";
 const PACKAGE: &str = "hyperscale_host";
 const MODULES: &[(&str, &str)] = modules!(
     "__init__" "blocking" "boot" "client" "config_files" "coordinator" "dependencies" "description"
-    "direct"
-    "director" "environments" "errors" "failures" "fast_path" "files" "first" "fork_hazards" "fork_server"
-    "frames" "guard" "indexes" "install" "job" "keyboard" "link" "local_post" "lost_workers" "options"
-    "own_verdict" "package" "patches"
-    "planned_shape" "post" "python_clients" "recording" "redirects" "replaced_hosts" "responses"
-    "runners" "schedule"
+    "direct" "director" "environments" "errors" "failures" "fast_path" "fast_sockets" "files" "first"
+    "fork_hazards" "fork_server" "frames" "guard" "indexes" "install" "job" "keyboard" "link"
+    "local_post" "lost_workers" "options" "own_verdict" "package" "patches" "planned_shape" "post"
+    "python_clients" "recording" "redirects" "replaced_hosts" "responses" "runners" "schedule" "sender"
     "shared_state" "statistics" "stream" "system_proxies" "terminal" "upgrade" "uploads"
     "users" "worker" "worker_settings" "worker_indexes"
 );

@@ -6,115 +6,69 @@ most others, and `python` if only the library can send it. `fast_path.py` has th
 
 from __future__ import annotations
 
-import os
-from itertools import count
 from typing import Any
 
-from gevent import get_hub, getcurrent
-from gevent.hub import Waiter
+from gevent import getcurrent
 from locust.clients import HttpSession, LocustHttpAdapter
 from requests import RequestException, Session
 from requests.adapters import HTTPAdapter
 from requests.cookies import extract_cookies_to_jar
-from requests.utils import DEFAULT_CA_BUNDLE_PATH
 
-from . import direct, failures, frames, python_clients, recording, redirects, replaced_hosts, responses
+from . import direct, failures, fast_sockets, frames, python_clients, recording, redirects, replaced_hosts, responses
 from .fast_path import CUSTOM_ADAPTER, FastPath
 from .link import Link
 from .recording import Call
+from .sender import BODY_BYTES_MAX, DECLINED_HOST, NO_TIMEOUTS, Pool, Sender, timeouts_of
 
 ORDINARY = frozenset(["params", "data", "json", "headers", "timeout", "allow_redirects", "verify"])
-NO_TIMEOUTS = float("inf"), float("inf")
-BODY_BYTES_MAX = 1 << 30
 # The arguments of `HTTPAdapter.send` that only Python supports, each with the reason for the summary.
 PYTHON_ARGUMENTS = {
     "stream": "their responses are streamed",
     "cert": "they have a client certificate",
     "proxies": "a proxy is configured",
 }
-DECLINED_HOST = "only Python accepts the TLS or the headers of their host"
-pools = count(1)
 
 
 class Client:
-    def __init__(self, link: Link) -> None:
-        self.link = link
-        self.waiters = link.waiters
-        self.trusts = link.trusts
+    def __init__(self, sender: Sender) -> None:
+        self.sender = sender
         # Hosts whose TLS or HTTP only the library accepts, each with the value of `verify`.
         self.declined: set[tuple[str, Any]] = set()
         self.fast_path = FastPath()
-        self.reported_reasons: set[str] = set()
-        link.handlers[frames.RESPONSE] = self.on_response
-
-    def report_reason(self, call: Call, reason: str) -> None:
-        """Tells the summary why Python sends a request. Each reason is reported once."""
-        if call.seat and reason not in self.reported_reasons:
-            self.reported_reasons.add(reason)
-            self.link.say(frames.WARNING, f"Python sent and timed some requests, because {reason}", call.seat.number)
-
-    def on_response(self, number: int, payload: bytes) -> None:
-        if waiter := self.waiters.get(number):
-            waiter.switch(payload)
-
-    def trust(self, verify: Any) -> int | None:
-        if verify not in self.trusts:
-            path = DEFAULT_CA_BUNDLE_PATH if verify is True else verify
-            if path and not os.path.isfile(path):
-                return None
-            self.trusts[verify] = len(self.trusts) + 1
-            with open(path or os.devnull, "rb") as file:
-                # An empty file must not mean that any certificate will do.
-                self.link.send(frames.TRUST, self.trusts[verify], file.read() + b"\n" * bool(path))
-        return self.trusts[verify]
 
     def exchange(self, call: Call, adapter: Any, request: Any, timeout: Any, verify: Any, is_direct: bool) -> Any:
         """The response; None if the engine has sent nothing."""
-        seat, link, parts = call.seat, self.link, direct.plain_parts(request.url) or direct.parts_of(request.url)
-        if not link.accepts_requests or get_hub() is not link.hub:
-            return None
-        if not (seat and parts) or seat.is_gone or call.is_python or replaced_hosts.is_replaced(request.url):
+        sender = self.sender
+        seat, parts = sender.seat_for(call, request.url), direct.plain_parts(request.url) or direct.parts_of(request.url)
+        if not (seat and parts):
             return None
         if reason := self.fast_path.reason_against_engine(adapter, request):
-            self.report_reason(call, reason)
+            sender.report_reason(call, reason)
             return None
 
         host, target, path, url = parts
         timeouts = NO_TIMEOUTS if timeout is None else timeouts_of(timeout)
-        trust = self.trust(verify) if url.startswith(b"https") else 0
+        trust = sender.trust(verify) if url.startswith(b"https") else 0
         wire = direct.serialize(request, host, target)
         if not (wire and timeouts) or trust is None or len(wire[1]) > BODY_BYTES_MAX:
-            self.report_reason(call, "they have a streamed body, or an unusual header, `timeout`, or `verify`")
+            sender.report_reason(call, "they have a streamed body, or an unusual header, `timeout`, or `verify`")
             return None
         if self.declined and (host, verify) in self.declined:
-            self.report_reason(call, DECLINED_HOST)
+            sender.report_reason(call, DECLINED_HOST)
             return None
 
         if adapter._hyperscale_pool is None:
-            adapter._hyperscale_pool = Pool(link, seat.number)
-        call.name, call.is_open = call.name or path, True
-        if getcurrent() is seat.greenlet:
-            seat.calls[call.number] = call
-        label, pool = recording.label(call.method, call.name), adapter._hyperscale_pool.number
-        fields = seat.number, pool, trust, is_direct, *timeouts, len(label), len(url), len(wire[0])
-        link.send(frames.REQUEST, call.number, b"".join((frames.REQUEST_FIELDS.pack(*fields), label, url, *wire)))
-        waiter = self.waiters[call.number] = Waiter()
-        try:
-            reply = waiter.get()
-        finally:
-            del self.waiters[call.number]
-            seat.note_request()
-        seconds, ending, status, head_bytes, body_bytes = frames.RESPONSE_FIELDS.unpack_from(reply)
-        call.milliseconds += seconds * 1000
-        seat.note_progress(ending == frames.COMPLETE, seconds)
-        body_at = frames.RESPONSE_FIELDS.size + head_bytes
-        head, body = reply[body_at - head_bytes : body_at], reply[body_at : body_at + body_bytes]
+            adapter._hyperscale_pool = Pool(sender.link, seat.number)
+        call.name = call.name or path
+        route = adapter._hyperscale_pool.number, trust, is_direct, *timeouts
+        ending, status, until_head, head, body, message = sender.send(call, seat, route, url, wire)
+
         if ending == frames.COMPLETE:
-            return responses.build(adapter, request, seconds, status, head, body)
+            return responses.build(adapter, request, until_head, status, head, body)
         if ending == frames.DECLINED:
             self.declined.add((host, verify))
             return None
-        response = failures.replay(request, timeout, ending, head, body, reply[body_at + body_bytes :].decode())
+        response = failures.replay(request, timeout, ending, head, body, message.decode())
         if not head:  # The library accepts a head that the engine finds invalid.
             self.declined.add((host, verify))
         return response
@@ -142,24 +96,6 @@ class Client:
         return response
 
 
-class Pool:
-    """The engine's connections for one adapter. They close with it."""
-
-    __slots__ = "link", "user", "number"
-
-    def __init__(self, link: Link, user: int) -> None:
-        self.link, self.user, self.number = link, user, next(pools) & 0xFFFFFFFF
-
-    def __del__(self) -> None:
-        if self.link.is_open:
-            self.link.send(frames.CLOSE, self.user, frames.NUMBER.pack(self.number))
-
-
-def timeouts_of(timeout: Any) -> tuple[float, ...] | None:
-    both = [NO_TIMEOUTS[0] if it is None else it for it in (timeout if type(timeout) is tuple else (timeout, timeout))]
-    return tuple(both) if len(both) == 2 and all(type(it) in (int, float) and it > 0 for it in both) else None
-
-
 def with_own_times(response: Any) -> Any:
     for it in (*response.history, response):
         if "_wire_seconds" in it.__dict__:
@@ -169,6 +105,7 @@ def with_own_times(response: Any) -> Any:
 
 def install(link: Link, header_words: redirects.HeaderWords) -> None:
     """Call this before the locustfile is imported, so that its own patches come on top."""
+    sender = Sender(link)
     calls, request, send_safely = recording.calls, HttpSession.request, HttpSession._send_request_safe_mode
 
     def request_named(session: Any, method: str, url: str, name: Any = None, *more: Any, **named: Any) -> Any:
@@ -188,7 +125,7 @@ def install(link: Link, header_words: redirects.HeaderWords) -> None:
         # An adapter of the file may have sent all of it, or its end.
         if not call.is_open or (response.status_code and "_wire_head" not in response.__dict__):
             if any(type(adapter) is not LocustHttpAdapter for adapter in session.adapters.values()):
-                client.report_reason(call, CUSTOM_ADAPTER)
+                sender.report_reason(call, CUSTOM_ADAPTER)
             call.leave_to_python()
         response._hyperscale_call = call
         return response
@@ -211,7 +148,7 @@ def install(link: Link, header_words: redirects.HeaderWords) -> None:
         response, call, get = request.__dict__.pop("_hyperscale_response", None), calls.get(getcurrent()), named.get
         if response is None and call and not more:
             if argument := next(filter(get, PYTHON_ARGUMENTS), None):
-                client.report_reason(call, PYTHON_ARGUMENTS[argument])
+                sender.report_reason(call, PYTHON_ARGUMENTS[argument])
             else:
                 response = client.exchange(call, adapter, request, get("timeout"), get("verify", True), False)
         if response is not None:
@@ -231,8 +168,9 @@ def install(link: Link, header_words: redirects.HeaderWords) -> None:
     responses.install()
     recording.install(link)
     redirects.install(header_words)
+    fast_sockets.install(sender, lambda: client.fast_path.reason_against_fast_client())
     python_clients.install(link)
     replaced_hosts.install()
 
     # The client comes last, because it treats all later patches as those of the locustfile.
-    client = Client(link)
+    client = Client(sender)

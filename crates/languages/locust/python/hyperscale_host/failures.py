@@ -20,6 +20,7 @@ from urllib3.util import connection
 from . import frames
 
 BEFORE_SENDING = (frames.REFUSED, frames.CONNECT_TIMEOUT, frames.UNREACHABLE, frames.NO_SUCH_HOST)
+IS_CHUNKED = re.compile(rb"\n(?i:transfer-encoding:[^\n]*chunked)").search
 
 
 class Recorded(io.RawIOBase):
@@ -61,12 +62,19 @@ def error_of(ending: int, message: str) -> Exception | None:
     return errors.get(ending)
 
 
+def as_received(head: bytes, body: bytes, has_whole_body: bool) -> bytes:
+    """Restores the framing that the engine has removed. Without a head, `body` is what came instead."""
+    if not head:
+        return body
+    if IS_CHUNKED(head):
+        body = (b"%x\r\n%b\r\n" % (len(body), body) if body else b"") + b"0\r\n\r\n" * has_whole_body
+    return head.rstrip(b"\r\n") + b"\r\n\r\n" + body
+
+
 def replay(request: Any, timeout: Any, ending: int, head: bytes, body: bytes, message: str) -> Any:
     """Raises the exception, or returns a response that raises it if its body is incomplete."""
     error = error_of(ending, message)
-    if body and re.search(rb"(?i)\ntransfer-encoding:[^\n]*chunked", head):
-        body = b"%x\r\n%b\r\n" % (len(body), body)
-    received = head.rstrip(b"\r\n") + b"\r\n\r\n" + body if head else body  # Or what came instead of a head.
+    received = as_received(head, body, False)
 
     def open_socket(*_: Any, **__: Any) -> Any:
         if error and ending in BEFORE_SENDING:

@@ -16,6 +16,7 @@ from typing import Any
 
 import gevent
 from gevent.resolver.thread import Resolver
+from geventhttpclient.connectionpool import SSLConnectionPool
 from locust.clients import HttpSession, LocustHttpAdapter
 from requests import PreparedRequest, Request, Session
 from requests.auth import HTTPDigestAuth
@@ -73,6 +74,7 @@ class FastPath:
             {},
             ignored=[f"locust.clients.HttpSession.{name}" for name in ENTRY_METHODS],
         )
+        self.fast_client = PatchDetector(["geventhttpclient.connectionpool"], with_bases(SSLConnectionPool), {})
         self.hub = gevent.get_hub()
 
     def get_tls_context(self, module: Any) -> Any:
@@ -89,20 +91,33 @@ class FastPath:
         if type(adapter) is not LocustHttpAdapter:
             return CUSTOM_ADAPTER
 
-        reason: str | None = adapter._hyperscale_reason or self.process_reason or self.customization(adapter, request)  # type: ignore[attr-defined]
+        reason: str | None = adapter._hyperscale_reason or self.customization(adapter, request)  # type: ignore[attr-defined]
         if reason:
             # Python's connections outlive their cause: they stay authenticated, or connected to the address
             # that a temporary patch chose. Later requests of this adapter must reuse them.
             vars(adapter)[REASON] = reason
         return reason
 
-    def customization(self, adapter: Any, request: Any) -> str | None:
+    def reason_against_fast_client(self) -> str | None:
+        """Returns why Python must send the requests of `FastHttpUser`, or None."""
+        patched = self.fast_client.patched_name()
+        return f"`{patched}` is patched" if patched else self.reason_against_sockets()
+
+    def reason_against_sockets(self) -> str | None:
+        """Returns why no client may leave its connections to the engine, or None."""
+        if self.process_reason:
+            return self.process_reason
         if patched := self.transport.patched_name():
             return f"`{patched}` is patched"
 
         resolver = self.hub.resolver
         if type(resolver) is not Resolver or "getaddrinfo" in resolver.__dict__:
             return "gevent has a custom resolver"
+        return None
+
+    def customization(self, adapter: Any, request: Any) -> str | None:
+        if reason := self.reason_against_sockets():
+            return reason
         if adapter.max_retries.total != 0:
             return "the adapter retries requests"
 

@@ -17,8 +17,8 @@ SECONDS = Struct("<d")
 NUMBER = Struct("<I")
 # User, pool, trust, whether it is direct, two timeouts, and the lengths of label, URL, and head.
 REQUEST_FIELDS = Struct("<III?ddIII")
-# Time, ending, status, and the lengths of head and body. A message follows those.
-RESPONSE_FIELDS = Struct("<dBHII")
+# Time, time until the head, ending, status, and the lengths of head and body. A message follows those.
+RESPONSE_FIELDS = Struct("<ddBHII")
 # The verdict, and the length of a new label. A message follows that.
 VERDICT_FIELDS = Struct("<BI")
 # Time, status, bytes, retries, and the lengths of outcomes and label. A message follows those.

@@ -30,7 +30,7 @@ from typing import Any
 SCAN_INTERVAL_S = 1.0
 STANDARD_LIBRARY = os.path.dirname(os.__file__)
 STOCK_PACKAGES = frozenset(
-    ["gevent", "greenlet", "locust", "packaging", "requests", "urllib3", "typing_extensions", __package__]
+    [*"gevent geventhttpclient greenlet locust packaging requests urllib3 typing_extensions".split(), __package__]
 )
 # Python adds the first three by itself. Many files replace the last one, which only `urllib` reads.
 HARMLESS_NAMES = frozenset(["__slotnames__", "__annotations__", "__warningregistry__", "_create_default_https_context"])

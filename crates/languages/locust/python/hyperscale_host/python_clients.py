@@ -30,11 +30,15 @@ def follow_fast_calls(link: Link) -> None:
 
     def request_counted(session: Any, method: str, url: str, name: Any = None, *more: Any, **named: Any) -> Any:
         call = Call(link, getattr(session.user, "_hyperscale_seat", None), method, name, url)
+        call.name = name or getattr(session, "request_name", None) or url
+        call.is_fast, call.is_stream = True, bool(named.get("stream") or more)
         call.retries = -1  # Its first socket is no retry.
         response = call.make(lambda *_: request(session, method, url, name, *more, **named), session, named)
         if event := response.__dict__.get("request_meta"):
             response._hyperscale_call = event["response"]._hyperscale_call = call
-            if not call.is_counted:
+            if call.is_open:
+                event["response_time"], call.is_shown = call.milliseconds, True
+            elif not (call.is_counted or call.is_given_up):
                 call.hold(event, bool(named.get("stream")))
         return response
 

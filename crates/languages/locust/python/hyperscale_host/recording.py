@@ -52,6 +52,8 @@ class Call:
     is_given_up = False
     # Python has counted it already.
     is_counted = False
+    # It belongs to `FastHttpUser`.
+    is_fast = False
     has_fired = is_stream = False
     milliseconds = 0.0
     retries = 0
