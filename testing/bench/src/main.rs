@@ -34,9 +34,11 @@ mod protocols;
 mod reading;
 mod scale;
 mod scripts;
+mod shb;
 mod stack;
 mod start;
 mod transfers;
+mod usable_rate;
 
 use std::process::{Command, ExitCode};
 
@@ -120,13 +122,18 @@ const BENCHES: &[(&str, &str, Bench)] = &[
     ),
     ("scripts", "CPU and memory of k6 scripts, beside k6", scripts::scripts),
     ("paced", "CPU of a script at a rate, with think time, and saturated, beside k6", paced::paced),
-    ("paced-floor", "CPU of a URL at a rate, beside a loop in C", paced::floor),
+    ("paced-floor", "CPU of a URL at a rate, beside a loop in C and shb", paced::floor),
     ("paced-cores", "the same as `paced`, with all cores for both tools", paced::on_all_cores),
     ("locust", "CPU, memory, and latency of a locustfile, beside Locust", locust::locust),
     (
         "added-latency",
-        "latency that the generator adds, beside k6 and Locust",
+        "latency that the generator adds, beside k6, shb, and Locust",
         added_latency::added_latency,
+    ),
+    (
+        "usable-rate",
+        "the highest rate with true latencies, beside k6 and shb",
+        usable_rate::usable_rate,
     ),
     ("overload", "whether a rate beyond the machine is told", accuracy::overload),
 ];

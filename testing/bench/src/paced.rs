@@ -11,7 +11,7 @@ use anyhow::Context as _;
 use crate::duel::{Side, duel, print_rounds};
 use crate::process::{Core, hyperscale, is_installed, run};
 use crate::stack::loop_of;
-use crate::{Effort, nginx, reading};
+use crate::{Effort, nginx, reading, shb};
 
 const SCRIPT: &str = "
 import http from 'k6/http';
@@ -39,6 +39,8 @@ const LOADS: [(&str, u32); 3] =
 const PACED_SECONDS: u32 = 15;
 /// Requests per second of the URL, which is also the rate in the script.
 const RATE: u32 = 2_000;
+/// The default of shb.
+const SHB_CONNECTIONS: u32 = 50;
 
 /// One tool's results, with an entry for each round.
 #[derive(Debug, Default)]
@@ -81,7 +83,7 @@ pub(crate) fn on_all_cores(effort: Effort) -> anyhow::Result<()> {
     compare_with_k6("paced_cores", effort, Core::Any)
 }
 
-/// `hyperscale run URL --rps`, beside a client that makes only the system calls.
+/// `hyperscale run URL --rps`, beside a client that makes only the system calls, and beside shb.
 pub(crate) fn floor(effort: Effort) -> anyhow::Result<()> {
     let directory = tempfile::tempdir().context("a directory for the loop")?;
     let Some((_nginx, url)) = reading::serve(directory.path())? else { return Ok(()) };
@@ -93,14 +95,23 @@ pub(crate) fn floor(effort: Effort) -> anyhow::Result<()> {
     let source = constants + include_str!("paced_floor.c");
     let theirs = loop_of(directory.path(), "c", &source, requests)?;
 
-    let mut command = hyperscale()?;
-    command.args(["run", &url, "--quiet", "--cores=1"]);
-    command.args([format!("--rps={RATE}"), format!("--duration={seconds}s")]);
-    if effort != Effort::Quick {
-        // Dropped requests must not make the others look cheap.
-        command.env("HYPERSCALE_MAX_MISSING", "1%");
+    let ours = || -> anyhow::Result<Side> {
+        let mut command = hyperscale()?;
+        command.args(["run", &url, "--quiet", "--cores=1"]);
+        command.args([format!("--rps={RATE}"), format!("--duration={seconds}s")]);
+        if effort != Effort::Quick {
+            // Dropped requests must not make the others look cheap.
+            command.env("HYPERSCALE_MAX_MISSING", "1%");
+        }
+        Ok(Side { command, count: Some(requests) })
+    };
+    duel("paced_floor", effort, ours()?, theirs)?;
+
+    if shb::path().is_some() {
+        let command = shb::at_rate(&url, RATE, SHB_CONNECTIONS, seconds)?;
+        duel("paced_url", effort, ours()?, Side { command, count: Some(requests) })?;
     }
-    duel("paced_floor", effort, Side { command, count: Some(requests) }, theirs)
+    Ok(())
 }
 
 fn compare_with_k6(name: &str, effort: Effort, core: Core) -> anyhow::Result<()> {
