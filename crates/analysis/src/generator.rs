@@ -100,7 +100,8 @@ pub(crate) fn generator_health(input: &GeneratorFacts<'_>) -> GeneratorView {
         missed: missed.map(|missed| missed.description),
         unmeasured: limited.unmeasured(),
         limited: reason.is_some(),
-        own_delays: reason.clone().or_else(|| limited.own_delays(duration, &latency, &stats.lag)),
+        own_delays: (reason.clone().filter(|_| !limited.has_exact_latencies))
+            .or_else(|| limited.own_delays(duration, &latency, &stats.lag)),
         reason,
         busy_share: f64::from(input.busiest_core) / 1_000.0,
         delayed_share: (share_of(limited.lost(), duration) * 1e3).round() / 1e3,

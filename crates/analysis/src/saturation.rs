@@ -38,7 +38,7 @@ pub(crate) const DELAYS_SHOWN: f64 = 0.01;
 /// only if it is long relative to the latency.
 pub(crate) const WAITING_SHOWN: f64 = 0.1;
 
-/// A longer lag of looping VUs means that something has blocked them.
+/// A longer lag means that something has blocked the VUs, which changes the shape of the load.
 const BLOCKED_FROM: Duration = Duration::from_millis(250);
 
 /// The typical time for which a CPU quota or init code stops a thread: half a quota period.
@@ -70,6 +70,8 @@ pub struct GeneratorSaturation {
     /// The quota that throttled most, in thousandths of a core.
     pub(crate) quota: u32,
     unmeasured: Unmeasured,
+    /// The kernel has timed the responses, so none of these delays is in their latencies.
+    pub(crate) has_exact_latencies: bool,
 }
 
 /// The effect of one cause of [`Strain`].
@@ -107,7 +109,12 @@ impl GeneratorSaturation {
             saturation.add_strain(point.strain);
             worst.join(point.strain);
         }
-        Self { quota: worst.quota, unmeasured: worst.unmeasured, ..saturation }
+        Self {
+            quota: worst.quota,
+            unmeasured: worst.unmeasured,
+            has_exact_latencies: worst.responses.are_exact(),
+            ..saturation
+        }
     }
 
     fn add_strain(&mut self, strain: Strain) {
@@ -154,10 +161,12 @@ impl GeneratorSaturation {
     /// `stats` must cover the same windows as `self`.
     #[must_use]
     pub fn affects_results(self, plan: &Plan, stats: &Stats<Histogram>) -> bool {
-        // For looping VUs, a short lag only adds to their think time.
+        // For looping VUs, a short lag only adds to their think time. Under an arrival rate, it
+        // shows how late a thread notices the responses that it has to time itself.
         let has_schedule =
             plan.workflows.iter().any(|workflow| workflow.load.kind() == LoadKind::Arrivals);
-        let lag_matters = has_schedule || stats.lag.percentile(99.0) > BLOCKED_FROM;
+        let delays_responses = has_schedule && !self.has_exact_latencies;
+        let lag_matters = delays_responses || stats.lag.percentile(99.0) > BLOCKED_FROM;
 
         stats.dropped_late * 100 > stats.iterations
             || self.caps_throughput(plan)
@@ -195,7 +204,7 @@ impl GeneratorSaturation {
         {
             // A response then waits for all other users of its process.
             Duration::MAX
-        } else if of_threads.is_bottleneck(test_duration) {
+        } else if !self.has_exact_latencies && of_threads.is_bottleneck(test_duration) {
             // A thread notices a response as late as it starts an iteration.
             stats.lag.to_dense().percentile(99.0)
         } else {
@@ -264,7 +273,7 @@ impl GeneratorSaturation {
         latency: &Histogram,
         lag: &Histogram,
     ) -> Option<String> {
-        if latency.is_empty() {
+        if latency.is_empty() || self.has_exact_latencies {
             return None;
         }
 

@@ -225,7 +225,9 @@ fn mixed_up_servers(old: &Summary, new: &Summary, named: &[String]) -> Option<St
 /// Whether the generator's delays could change the comparison. They hit both builds alike, so they can
 /// only pull the ratio of their medians toward 1. Looping VUs have no lag by which to tell.
 fn is_diluted_by_lag(summary: &Summary) -> bool {
-    summary.lag_us.count == 0 || summary.lag_us.p50 > summary.latency_us.p50 * LAG_FRACTION_MAX
+    let Summary { generator, lag_us, latency_us, .. } = summary;
+    generator.own_delays.is_some()
+        && (lag_us.count == 0 || lag_us.p50 > latency_us.p50 * LAG_FRACTION_MAX)
 }
 
 /// The reason why the run allows no conclusion, even if a metric got worse.

@@ -145,8 +145,8 @@ pub(crate) fn change_by_chance(name: &str, percentile: Percentile, steps: [Step<
 
 /// The seconds that the generator added to the slower run, beyond what it added to the faster one.
 fn extra_generator_lag(percentile: Percentile, [fast, slow]: [Step<'_>; 2]) -> f64 {
-    // `lag_us` is the delay with which the generator started iterations. A late generator is late
-    // twice: when it sends, and when it reads the response.
+    // `lag_us` is the delay with which the generator started iterations. On a machine that is this
+    // busy, both a local target and the reading of its response can be as late.
     let [fast_lag, slow_lag] = [fast, slow].map(|step| percentile.of(&step.run.summary.lag_us));
     2.0 * (slow_lag - fast_lag).max(0.0)
 }

@@ -81,7 +81,7 @@ impl ComparedStep<'_> {
 
     fn increase(&self, criterion: Criterion) -> Option<Increase> {
         let Self { name, old, new, new_run, tolerance, tolerance_seconds } = *self;
-        // Latency includes the generator's lag, for which the target is not to blame.
+        // A pause of the machine shows as lag, and can delay a response as much.
         let normal_us = old.p99 + new_run.summary.lag_us.max;
         let factor = FACTOR.max(1.0 + 2.0 * tolerance);
         let limit_us = factor * normal_us + criterion.extra_seconds.max(tolerance_seconds) * 1e6;

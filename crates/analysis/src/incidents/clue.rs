@@ -61,6 +61,9 @@ fn generator_delay(
     trouble: &Trouble<'_>,
 ) -> Option<String> {
     let period = PeriodStats::in_range(series, trouble.time_ms.start, trouble.time_ms.end);
+    if period.saturation()?.has_exact_latencies {
+        return None;
+    }
     let reason = period.generator_bottleneck(&result.plan)?;
 
     // Fast steps can make the lag significant for the job, although it is not for this step.

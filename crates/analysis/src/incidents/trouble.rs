@@ -315,18 +315,15 @@ fn is_slow_target(track: &Track<'_>, period: &Period, normal: &StepStats<Histogr
         && high.latency.max() > 5 * normal.latency.percentile(99.0);
     let has_risen = is_long_wait || latency_percentile(&normal.latency, &high.latency).is_some();
 
-    // Retries and waits for a token add latency outside of the service time too, but no lag.
     let added = high.latency.mean().saturating_sub(normal.latency.mean());
-    let added_by_target = high.service_time.mean().saturating_sub(normal.service_time.mean());
     let mut lag = Histogram::new();
     samples.iter().for_each(|sample| lag.merge(&sample.point.stats.lag));
-    let is_lag = added_by_target <= added / 3 && lag.mean() > added / 2;
 
     let waiting: usize =
         samples.iter().map(|sample| usize::from(sample.point.strain.waiting)).sum();
     let is_noise =
         added <= NOISE_MIN.max(lag.max()) && waiting > samples.len() * NOISY_WAITING_PERMILLE;
-    has_risen && !is_lag && !is_noise && !normal.latency.is_empty()
+    has_risen && !is_noise && !normal.latency.is_empty()
 }
 
 /// The period with which a trouble began. Of two that began together, it is the larger one.

@@ -125,7 +125,7 @@ pub use series::{AllSeries, Gauge, SERIES_MAX, SeriesKey, Tags, Values};
 pub use shortfalls::{Shortfall, Shortfalls};
 pub use slowest::SlowRequest;
 pub use stats::{AttemptResult, CheckCounts, OldBuildStats, PartKey, Sample, Stats, StepStats};
-pub use strain::{Strain, Unmeasured};
+pub use strain::{Strain, TimedResponses, Unmeasured};
 pub use threshold::{
     Aggregate, Comparison, DatacenterFilter, Filter, Threshold, matches_any, matches_pattern,
 };

@@ -155,9 +155,9 @@ macro_rules! built_in {
 
 built_in! {
     Latency "latency" Distribution SECONDS of Request:
-        "Measures the time from the scheduled start of a request to the end of its response. If the load generator itself delays the start by more than 25 ms, the actual start is used instead",
+        "Measures the time from the start of a request to the arrival of its response, including all attempts. The delay with which the load generator starts an iteration is `lag`",
     ServiceTime "service_time" Distribution SECONDS of Request:
-        "Measures the time from the actual start of a request to the end of its response",
+        "Measures the time from the start of the last attempt of a request to the arrival of its response",
     FirstByte "first_byte" Distribution SECONDS of Request:
         "Measures the time from the actual start of a request to the first byte of its response, after any redirects",
     Connect "connect" Distribution SECONDS of Request:

@@ -13,7 +13,7 @@ const SERVER_TIMINGS_MAX: usize = 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemas", derive(schemars::JsonSchema))]
 pub struct Phases<T> {
-    /// From the planned start to the start of the last try: lag and earlier tries.
+    /// The time before the last try was sent: earlier tries, and waits for a token or a free connection.
     pub delay: T,
     /// Opening a connection, or failing to.
     pub connect: T,

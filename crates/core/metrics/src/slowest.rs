@@ -17,7 +17,7 @@ pub struct SlowRequest {
     pub part: Option<Arc<str>>,
     /// Planned start, relative to the job's start.
     pub at: Duration,
-    /// From the planned start to the end.
+    /// From the start to the end.
     pub latency: Duration,
     /// Breakdown of the latency.
     pub phases: Phases<Duration>,

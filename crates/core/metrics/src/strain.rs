@@ -28,6 +28,40 @@ pub struct Strain {
     /// The values that the operating system does not report. Their fields are 0.
     #[serde(skip_serializing_if = "Unmeasured::is_none")]
     pub unmeasured: Unmeasured,
+    /// Whether these delays can have reached the latencies.
+    #[serde(skip_serializing_if = "TimedResponses::is_empty")]
+    pub responses: TimedResponses,
+}
+
+/// Responses, by the clock that has ended their latency.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TimedResponses {
+    /// The kernel has recorded their arrival, so a busy thread has not changed their times.
+    pub by_kernel: u64,
+    /// Their times may include a wait for the generator.
+    pub by_thread: u64,
+}
+
+impl TimedResponses {
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// The responses of both.
+    #[must_use]
+    pub const fn plus(self, other: Self) -> Self {
+        Self {
+            by_kernel: self.by_kernel.saturating_add(other.by_kernel),
+            by_thread: self.by_thread.saturating_add(other.by_thread),
+        }
+    }
+
+    /// Whether the generator's delays are known to stay below the 99th percentile of the latency.
+    #[must_use]
+    pub const fn are_exact(self) -> bool {
+        self.by_thread < self.by_kernel.div_ceil(100)
+    }
 }
 
 /// The measurements that are unavailable on a worker's operating system.
@@ -76,6 +110,7 @@ impl Strain {
             quota: self.tighter_quota(other),
             over_ms: self.over_ms.max(other.over_ms),
             unmeasured: self.unmeasured.or(other.unmeasured),
+            responses: self.responses.plus(other.responses),
         };
     }
 
@@ -100,6 +135,7 @@ impl Strain {
             quota: self.tighter_quota(later),
             over_ms: self.over_ms.saturating_add(later.over_ms),
             unmeasured: self.unmeasured.or(later.unmeasured),
+            responses: self.responses.plus(later.responses),
         };
     }
 

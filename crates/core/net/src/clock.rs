@@ -26,6 +26,12 @@ pub fn wall_millis() -> u64 {
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
+/// As [`wall_micros`], for an instant of the recent past.
+pub fn wall_micros_at(at: Instant) -> u64 {
+    let age = u64::try_from(now().saturating_duration_since(at).as_micros()).unwrap_or(0);
+    wall_micros().saturating_sub(age)
+}
+
 /// Microseconds since the Unix epoch, for times that another machine reads.
 pub fn wall_micros() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

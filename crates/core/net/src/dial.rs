@@ -11,6 +11,8 @@ use std::time::Duration;
 use hyperscale_model::Outcome;
 use hyperscale_plan::{NetSettings, OriginPattern, ProxyKind, Secrets, Tls};
 use hyperscale_system::socket::{describe_error, destination};
+use tokio::net::TcpStream;
+use tokio_rustls::client::TlsStream;
 
 use crate::datagram::DatagramSocket;
 use crate::failure::{Failure, FailureKind};
@@ -295,8 +297,13 @@ impl Dialer {
         vu: Option<&VuNetwork>,
     ) -> Result<(Stream, ConnectTimings), Failure> {
         if !origin.is_tls {
-            let Unsecured { stream, start } = self.open(origin, traffic, vu).await?;
-            return Ok((stream, ConnectTimings { connect: clock::now() - start, tls: None }));
+            let Unsecured { stream, lookup, start } = self.open(origin, traffic, vu).await?;
+            let mut timings = ConnectTimings { lookup, ..stream.connect_timings(start) };
+            if traffic == Traffic::Other {
+                // A server that speaks first does not wait for the generator.
+                timings.own_time = Duration::ZERO;
+            }
+            return Ok((stream, timings));
         }
 
         let tickets = vu.filter(|_| self.settings.tls.resume).map(|vu| &vu.tickets);
@@ -313,6 +320,7 @@ impl Dialer {
     ) -> Result<Unsecured, Failure> {
         let connect_timeout = &self.settings.connect_timeout;
         let proxy = self.checked_proxy(origin, traffic)?;
+        let asked_at = clock::now();
         let addresses = self.addresses(proxy.map_or(origin, |proxy| &proxy.origin)).await?;
 
         let link = vu.and_then(|vu| vu.link.as_ref());
@@ -328,7 +336,7 @@ impl Dialer {
             stream::connect_with_buffer(address, source, buffer_bytes)
         };
         let mut stream = match &self.targets.virtual_network {
-            Some(network) => network.connect()?,
+            Some(network) => network.connect()?.into(),
             None => happy_eyeballs::first_connection(&addresses, *connect_timeout, connect).await?,
         };
         self.count_opened();
@@ -353,7 +361,7 @@ impl Dialer {
                 .map_err(|error| failed(error.to_string()))?;
         }
 
-        Ok(Unsecured { stream: Stream::plaintext(stream, link), start })
+        Ok(Unsecured { stream: Stream::plaintext(stream, link), lookup: start - asked_at, start })
     }
 
     /// Returns the proxy for a connection. With a proxy, only the proxy's addresses are resolved and
@@ -407,8 +415,7 @@ impl Dialer {
         Ok(Stream::Tcp(stream))
     }
 
-    /// Upgrades a plaintext connection to TLS, and returns the handshake time. Resumes sessions
-    /// from `tickets`, and then always uses rustls.
+    /// Upgrades a plaintext connection to TLS, and returns the handshake time.
     ///
     /// # Errors
     ///
@@ -417,7 +424,6 @@ impl Dialer {
         &self,
         stream: Stream,
         host: &str,
-        tickets: Option<&Tickets>,
         verify: Verify,
     ) -> Result<(Stream, Option<Duration>), Failure> {
         let verification = match verify {
@@ -428,9 +434,25 @@ impl Dialer {
         // A Unix socket has no port.
         let port = stream.peer().address.map_or(0, |address| address.port());
 
-        let handshake = Handshake { host, port, offer: &[], verification, tickets };
+        let handshake = Handshake { host, port, offer: &[], verification, tickets: None };
         let (stream, timings) = self.tls.upgrade(stream, handshake).await?;
         Ok((stream, timings.tls))
+    }
+
+    /// Secures a socket for a library that accepts only Tokio's types. This always uses rustls, and
+    /// resumes sessions from `tickets`.
+    ///
+    /// # Errors
+    ///
+    /// With the outcome `tls`.
+    pub async fn upgrade_socket(
+        &self,
+        socket: TcpStream,
+        origin: &Origin,
+        tickets: &Tickets,
+    ) -> Result<TlsStream<TcpStream>, Failure> {
+        let handshake = Handshake { tickets: Some(tickets), ..Handshake::new(origin, &[]) };
+        self.tls.upgrade_socket(socket, handshake).await
     }
 
     /// The addresses of an origin that the test and the worker allow, in the order to try them.

@@ -4,9 +4,9 @@
 //! A bandwidth limit is below TLS, so it also applies to the handshake and the overhead of records.
 
 use std::pin::Pin;
+use std::time::Instant;
 
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 #[cfg(feature = "openssl")]
 use tokio_openssl::SslStream;
 
@@ -14,6 +14,7 @@ use crate::close_notify::CloseNotify;
 use crate::negotiated::Negotiated;
 use crate::rustls_stream::RustlsStream;
 use crate::throttle::Throttled;
+use crate::timed_socket::TimedSocket;
 
 /// The most that TLS adds to a short message: a header, a nonce, and an authentication tag.
 const TLS_RECORD_OVERHEAD: usize = 5 + 8 + 16;
@@ -27,17 +28,17 @@ pub struct LayeredStream(pub(crate) Layers);
 
 #[derive(Debug)]
 pub(crate) enum Layers {
-    Limited(Box<Throttled<TcpStream>>),
-    LimitedRustls(CloseNotify<RustlsStream<Throttled<TcpStream>>>),
+    Limited(Box<Throttled<TimedSocket>>),
+    LimitedRustls(CloseNotify<RustlsStream<Throttled<TimedSocket>>>),
     #[cfg(feature = "openssl")]
-    LimitedOpenSsl(CloseNotify<SslStream<Throttled<TcpStream>>>),
+    LimitedOpenSsl(CloseNotify<SslStream<Throttled<TimedSocket>>>),
     #[cfg(feature = "openssl")]
-    OpenSsl(CloseNotify<SslStream<TcpStream>>),
+    OpenSsl(CloseNotify<SslStream<TimedSocket>>),
 }
 
 impl LayeredStream {
     #[cold]
-    pub(crate) fn socket(&self) -> &TcpStream {
+    pub(crate) fn socket(&self) -> &TimedSocket {
         match &self.0 {
             Layers::Limited(stream) => stream.socket(),
             Layers::LimitedRustls(stream) => stream.socket().socket(),
@@ -45,6 +46,16 @@ impl LayeredStream {
             Layers::LimitedOpenSsl(stream) => stream.get_ref().socket(),
             #[cfg(feature = "openssl")]
             Layers::OpenSsl(stream) => stream.get_ref(),
+        }
+    }
+
+    /// Behind a bandwidth limit, bytes arrive when the limit lets them pass.
+    #[cold]
+    pub(crate) fn arrived_at(&self) -> Option<Instant> {
+        match &self.0 {
+            #[cfg(feature = "openssl")]
+            Layers::OpenSsl(stream) => stream.get_ref().arrived_at(),
+            _ => None,
         }
     }
 

@@ -13,7 +13,8 @@
 //! The dialer also opens UDP sockets, DTLS sessions, and QUIC connections. Each error is a
 //! [`Failure`] with the outcome under which the request counts. [`Unsent`] marks the failures that
 //! the load generator has caused itself, which must not count against the target. A [`Sweep`] closes
-//! the connections that end while they are idle.
+//! the connections that end while they are idle. Below each stream, a [`TimedSocket`] asks the kernel
+//! when its data has arrived.
 //!
 //! Traffic that is not load uses the small HTTP client in [`control`]. [`aws`] signs requests, and
 //! [`clock`] reads the time. This crate records no metrics, and knows nothing about the scheduling
@@ -45,11 +46,13 @@ mod sweep;
 mod swept_stream;
 mod targets;
 mod throttle;
+mod timed_socket;
 mod tls;
 mod tls_client;
 mod tunnel;
 mod unsent;
 mod virtual_network;
+mod wall_clock;
 
 pub use crate::backend_choice::HAS_OPENSSL;
 pub use crate::close_notify::CloseNotify;
@@ -67,6 +70,7 @@ pub use crate::stream::{ConnectTimings, Origin, Peer, SCRATCH_BYTES, Session, St
 pub use crate::sweep::{Sweep, Visits, start_sweeping};
 pub use crate::swept_stream::SweptStream;
 pub use crate::targets::{Addresses, TargetDenied, Targets};
+pub use crate::timed_socket::TimedSocket;
 pub use crate::tls::{
     Tickets, TlsConfigError, check_client_certificate, connector, crypto_provider,
     files as tls_files, load_trust_store, system_roots_pem,

@@ -37,6 +37,7 @@ impl Dialer {
         })?;
         let config = ClientConfig::new(Arc::new(tls));
         let name = self.settings.tls.server_name.as_deref().unwrap_or(&origin.host);
+        let asked_at = clock::now();
         let addresses = self.addresses(origin).await?;
 
         // QUIC has one handshake for the connection and for TLS, so it gets both timeouts.
@@ -48,7 +49,8 @@ impl Dialer {
             .map_err(|failure| self.missing_route(&addresses).unwrap_or(failure))?;
         self.count_opened();
         self.reached.note_origin(origin, true);
-        Ok((connection, ConnectTimings { connect: clock::now() - start, tls: None }))
+        let connect = clock::now() - start;
+        Ok((connection, ConnectTimings { lookup: start - asked_at, connect, ..Default::default() }))
     }
 
     /// Returns the failure for addresses of which none has a route. QUIC treats a packet that it

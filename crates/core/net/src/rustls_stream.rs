@@ -9,6 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::client::TlsStream;
 
 use crate::backend_choice::BackendChoice;
+use crate::close_notify::CloseNotify;
 use crate::failure::RenegotiationRequest;
 
 /// A TLS connection of the default backend.
@@ -21,16 +22,6 @@ pub struct RustlsStream<Socket> {
 }
 
 impl<Socket> RustlsStream<Socket> {
-    pub(crate) const fn new(inner: TlsStream<Socket>, choice: BackendChoice) -> Self {
-        Self { inner, choice, has_refused: false }
-    }
-
-    /// Unwraps the stream, for a library that accepts no other type.
-    #[must_use]
-    pub fn into_inner(self) -> TlsStream<Socket> {
-        self.inner
-    }
-
     /// The connection that carries the encrypted data.
     #[must_use]
     pub fn socket(&self) -> &Socket {
@@ -43,6 +34,10 @@ impl<Socket> RustlsStream<Socket> {
 }
 
 impl<Socket: AsyncRead + AsyncWrite + Unpin> RustlsStream<Socket> {
+    pub(crate) fn wrap(inner: TlsStream<Socket>, choice: &BackendChoice) -> CloseNotify<Self> {
+        CloseNotify::new(Box::new(Self { inner, choice: choice.clone(), has_refused: false }))
+    }
+
     /// Handles a read that has produced output instead of data.
     ///
     /// rustls does not report a request to renegotiate. It only queues a refusal for the next

@@ -9,6 +9,7 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::{Duration, Instant};
 
 use hyperscale_model::Outcome;
+use hyperscale_system::socket::stamps::enable_stamps;
 use hyperscale_system::socket::{
     client_socket, connect_unix, describe_error, destination, next_write, take_stream_error,
 };
@@ -18,6 +19,7 @@ use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, Interest, ReadBuf};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
 use crate::backend_choice::{BackendChoice, HAS_OPENSSL};
 use crate::close_notify::CloseNotify;
@@ -27,6 +29,7 @@ use crate::negotiated::Negotiated;
 use crate::rustls_stream::RustlsStream;
 use crate::slow_link::SlowLink;
 use crate::throttle::Throttled;
+use crate::timed_socket::TimedSocket;
 use crate::unsent::Unsent;
 use crate::{clock, happy_eyeballs, tls};
 
@@ -79,19 +82,23 @@ pub struct Peer {
 }
 
 /// How long it took to open a connection.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub struct ConnectTimings {
+    /// Time to resolve the name.
+    pub lookup: Duration,
     /// Time for the TCP connection, including any proxy tunnel.
     pub connect: Duration,
     /// The TLS handshake, if there was one.
     pub tls: Option<Duration>,
+    /// The time after these phases in which the connection waited for the generator.
+    pub own_time: Duration,
 }
 
 /// Opens a TCP connection, from a local address if one is given.
 pub(crate) async fn connect(
     address: SocketAddr,
     source: Option<IpAddr>,
-) -> Result<TcpStream, Failure> {
+) -> Result<TimedSocket, Failure> {
     connect_with_buffer(address, source, None).await
 }
 
@@ -100,7 +107,7 @@ pub(crate) async fn connect_with_buffer(
     address: SocketAddr,
     source: Option<IpAddr>,
     receive_buffer_bytes: Option<u32>,
-) -> Result<TcpStream, Failure> {
+) -> Result<TimedSocket, Failure> {
     let address = destination(address);
     let socket = configured_socket(address, receive_buffer_bytes)
         .map_err(|error| Failure::of_opening(&error))?;
@@ -118,6 +125,7 @@ pub(crate) async fn connect_with_buffer(
         })?;
     }
 
+    let start = clock::now();
     let stream = connect_unless_self(socket, address).await.map_err(|error| {
         let kind = match error.kind() {
             io::ErrorKind::ConnectionRefused => FailureKind::Refused,
@@ -132,7 +140,7 @@ pub(crate) async fn connect_with_buffer(
     if !has_many_connections {
         CONNECTIONS_OPENED.fetch_add(1, Ordering::Relaxed);
     }
-    Ok(stream)
+    Ok(TimedSocket::connected(stream, start))
 }
 
 /// Options are set before connecting, because macOS refuses them with `EINVAL` after a reset.
@@ -143,6 +151,9 @@ fn configured_socket(to: SocketAddr, receive_buffer_bytes: Option<u32>) -> io::R
     // Some systems cannot set the times, and the connection works without them.
     if let Err(error) = keep_alive(&socket) {
         tracing::trace!(%error, "TCP keep-alive has the times of the system");
+    }
+    if let Err(error) = enable_stamps(&socket) {
+        tracing::trace!(%error, "responses are timed when they are read");
     }
     if let Some(bytes) = receive_buffer_bytes {
         socket.set_recv_buffer_size(bytes)?;
@@ -179,33 +190,39 @@ pub(crate) enum Connector {
 }
 
 /// Performs a TLS handshake with the server of this name.
-async fn rustls_handshake<Socket: AsyncRead + AsyncWrite + Unpin>(
+pub(crate) async fn rustls_handshake<Socket: AsyncRead + AsyncWrite + Unpin>(
     socket: Socket,
     connector: &TlsConnector,
     name: &str,
-    choice: &BackendChoice,
-) -> Result<CloseNotify<RustlsStream<Socket>>, Failure> {
+) -> Result<TlsStream<Socket>, Failure> {
     let failed = |message: String| Failure::new(Outcome::Tls, message);
     let name = ServerName::try_from(name.to_owned()).map_err(|error| failed(error.to_string()))?;
 
-    match connector.connect(name, socket).await {
-        Ok(inner) => Ok(CloseNotify::new(Box::new(RustlsStream::new(inner, choice.clone())))),
-        Err(error) => Err(Failure { kind: tls::kind_of(&error), ..failed(tls::explain(&error)) }),
-    }
+    let secured = connector.connect(name, socket).await;
+    secured.map_err(|error| Failure { kind: tls::kind_of(&error), ..failed(tls::explain(&error)) })
+}
+
+pub(crate) async fn within_tls_timeout<T>(
+    timeout: Duration,
+    handshake: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    tokio::time::timeout(timeout, handshake).await.map_err(|_elapsed| {
+        Failure::new(Outcome::Tls, format!("no TLS session within {timeout:?}"))
+    })?
 }
 
 /// A TCP connection, with or without TLS.
 #[derive(Debug)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum Stream {
-    Tcp(TcpStream),
-    Tls(CloseNotify<RustlsStream<TcpStream>>),
+    Tcp(TimedSocket),
+    Tls(CloseNotify<RustlsStream<TimedSocket>>),
     Layered(LayeredStream),
 }
 
 impl Stream {
     /// Wraps a new socket, and limits its bandwidth if a link is given.
-    pub(crate) fn plaintext(socket: TcpStream, link: Option<&SlowLink>) -> Self {
+    pub(crate) fn plaintext(socket: TimedSocket, link: Option<&SlowLink>) -> Self {
         let Some(link) = link else { return Self::Tcp(socket) };
         let throttled = Box::new(Throttled::new(socket, link.clone()));
         Self::Layered(LayeredStream(Layers::Limited(throttled)))
@@ -235,7 +252,7 @@ impl Stream {
     ///
     /// If nothing listens there, and always on Windows.
     pub async fn open_unix(path: &std::path::Path) -> io::Result<Self> {
-        connect_unix(path).await.map(Self::Tcp)
+        Ok(Self::Tcp(connect_unix(path).await?.into()))
     }
 
     /// Performs the TLS handshake if a connector is given. `start` is when connecting began.
@@ -247,7 +264,8 @@ impl Stream {
         timeout: Duration,
     ) -> Result<(Self, ConnectTimings), Failure> {
         let Some(connector) = connector else {
-            return Ok((self, ConnectTimings { connect: clock::now() - start, tls: None }));
+            let timings = self.connect_timings(start);
+            return Ok((self, timings));
         };
         let connector = Connector::Rustls(connector.clone(), BackendChoice::default());
         self.secure_with(start, &connector, name, timeout).await
@@ -261,27 +279,54 @@ impl Stream {
         name: &str,
         timeout: Duration,
     ) -> Result<(Self, ConnectTimings), Failure> {
-        let connect = clock::now() - start;
+        let timings = self.connect_timings(start);
+        let hello_at = start + timings.connect + timings.own_time;
 
         // Boxed: the future is large, and thousands of VUs may connect at once.
-        let handshake = Box::pin(tokio::time::timeout(timeout, self.handshake(connector, name)));
-        let stream = handshake.await.map_err(|_elapsed| {
-            Failure::new(Outcome::Tls, format!("no TLS session within {timeout:?}"))
-        })??;
+        let stream = Box::pin(within_tls_timeout(timeout, self.handshake(connector, name))).await?;
 
-        let tls = Some(clock::now() - start - connect);
-        Ok((stream, ConnectTimings { connect, tls }))
+        let (tls, waited) = stream.phase_since(hello_at);
+        let own_time = timings.own_time + waited;
+        Ok((stream, ConnectTimings { tls: Some(tls), own_time, ..timings }))
+    }
+
+    /// The timings of a plaintext connection whose opening began at `start`.
+    pub(crate) fn connect_timings(&self, start: Instant) -> ConnectTimings {
+        let (connect, own_time) = self.phase_since(start);
+        ConnectTimings { connect, own_time, ..ConnectTimings::default() }
+    }
+
+    /// Divides the time since `start` at the last arrival.
+    fn phase_since(&self, start: Instant) -> (Duration, Duration) {
+        let now = clock::now();
+        let end = self.arrived_at().filter(|at| *at >= start).unwrap_or(now);
+        (end - start, now - end)
+    }
+
+    /// When the bytes of the last read reached this machine, if the kernel has recorded that.
+    #[inline]
+    #[must_use]
+    pub fn arrived_at(&self) -> Option<Instant> {
+        match self {
+            Self::Tcp(socket) => socket.arrived_at(),
+            Self::Tls(stream) => stream.socket().arrived_at(),
+            Self::Layered(stream) => stream.arrived_at(),
+        }
     }
 
     async fn handshake(self, connector: &Connector, name: &str) -> Result<Self, Failure> {
         let layers = match (self, connector) {
             (Self::Tcp(socket), Connector::Rustls(rustls, choice)) => {
-                return rustls_handshake(socket, rustls, name, choice).await.map(Self::Tls);
+                let tls = rustls_handshake(socket, rustls, name).await?;
+                return Ok(Self::Tls(RustlsStream::wrap(tls, choice)));
             }
             (
                 Self::Layered(LayeredStream(Layers::Limited(socket))),
                 Connector::Rustls(rustls, choice),
-            ) => Layers::LimitedRustls(rustls_handshake(*socket, rustls, name, choice).await?),
+            ) => {
+                let tls = rustls_handshake(*socket, rustls, name).await?;
+                Layers::LimitedRustls(RustlsStream::wrap(tls, choice))
+            }
             #[cfg(feature = "openssl")]
             (Self::Tcp(socket), Connector::OpenSsl(openssl)) => {
                 Layers::OpenSsl(CloseNotify::new(openssl.connect(name, socket).await?))
@@ -411,9 +456,9 @@ impl Stream {
 
     fn tcp(&self) -> &TcpStream {
         match self {
-            Self::Tcp(stream) => stream,
-            Self::Tls(stream) => stream.socket(),
-            Self::Layered(stream) => stream.socket(),
+            Self::Tcp(socket) => &socket.tcp,
+            Self::Tls(stream) => &stream.socket().tcp,
+            Self::Layered(stream) => &stream.socket().tcp,
         }
     }
 
@@ -453,7 +498,7 @@ impl Stream {
         match self {
             Self::Tcp(stream) => {
                 // The socket is nearly always ready: trying first saves a trip through the poller.
-                match stream.try_write(bytes) {
+                match stream.tcp.try_write(bytes) {
                     Ok(written) if written == bytes.len() => Ok(()),
                     Ok(written) => stream.write_all(&bytes[written..]).await,
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
@@ -614,7 +659,7 @@ mod tests {
         let mut ports = Vec::new();
 
         for _ in 0..MANY_CONNECTIONS + 60 {
-            let stream = connect(server.local_addr().unwrap(), None).await.unwrap();
+            let stream = connect(server.local_addr().unwrap(), None).await.unwrap().tcp;
             ports.push(stream.local_addr().unwrap().port());
             // A reset leaves no port in TIME_WAIT.
             stream.set_zero_linger().unwrap();

@@ -183,7 +183,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (server, _) = listener.accept().await.unwrap();
-        let stream = Stream::Tcp(client);
+        let stream = Stream::Tcp(client.into());
         let suspended = Rc::<Owner>::default();
         let visits = start_sweeping(Rc::<Owner>::downgrade(&suspended));
 

@@ -5,6 +5,7 @@ use std::future::poll_fn;
 use std::io;
 use std::rc::Rc;
 use std::task::{Context, Poll};
+use std::time::Instant;
 
 use rustix::fd::AsFd as _;
 use tokio::net::TcpStream;
@@ -58,7 +59,8 @@ impl SweptStream {
     pub fn duplicate(socket: &TcpStream) -> Result<Self, Failure> {
         let duplicate = socket.as_fd().try_clone_to_owned();
         let duplicate = duplicate.and_then(|descriptor| TcpStream::from_std(descriptor.into()));
-        Ok(Self::new(Stream::Tcp(duplicate.map_err(|error| Failure::of_opening(&error))?)))
+        let duplicate = duplicate.map_err(|error| Failure::of_opening(&error))?;
+        Ok(Self::new(Stream::Tcp(duplicate.into())))
     }
 
     /// Another handle to the connection, for a task that reads while the owner does not.
@@ -86,6 +88,13 @@ impl SweptStream {
 
     fn get_mut(&mut self) -> RefMut<'_, Stream> {
         self.0.stream.borrow_mut()
+    }
+
+    /// See [`Stream::arrived_at`].
+    #[inline]
+    #[must_use]
+    pub fn arrived_at(&self) -> Option<Instant> {
+        self.get().arrived_at()
     }
 
     /// See [`Stream::expedite_write`].

@@ -12,7 +12,9 @@ use std::time::{Duration, Instant};
 
 use hyperscale_plan::{Secrets, Tls};
 use rustls::ClientConfig;
+use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
 use crate::backend_choice::{
     Backend, BackendChoice, BackendChoices, HAS_OPENSSL, should_log_fallback,
@@ -47,6 +49,8 @@ impl<'a> Handshake<'a> {
 /// A connection before its handshake.
 pub(crate) struct Unsecured {
     pub(crate) stream: Stream,
+    /// The time that it took to resolve the name.
+    pub(crate) lookup: Duration,
     /// When connecting began.
     pub(crate) start: Instant,
 }
@@ -147,16 +151,9 @@ impl TlsClient {
         stream: Stream,
         handshake: Handshake<'_>,
     ) -> Result<(Stream, ConnectTimings), Failure> {
-        if handshake.tickets.is_some() {
-            // The caller's protocol requires resumption, which rules out OpenSSL.
-            let rustls = self.rustls_connector(&handshake).map_err(TlsConfigError::into_failure)?;
-            let name = self.server_name(&handshake);
-            return stream.secure(clock::now(), Some(&rustls), name, self.timeout).await;
-        }
-
         let choice = self.choices.for_server(handshake.host, handshake.port);
         let connector = self.connector(&handshake, &choice)?;
-        let unsecured = Unsecured { stream, start: clock::now() };
+        let unsecured = Unsecured { stream, lookup: Duration::ZERO, start: clock::now() };
         let can_fall_back = HAS_OPENSSL && choice.backend() != Backend::OpenSsl;
 
         match self.secure(unsecured, &connector, &handshake, &choice).await {
@@ -165,6 +162,17 @@ impl TlsClient {
             }
             result => result,
         }
+    }
+
+    /// Secures a bare socket with rustls.
+    pub(crate) async fn upgrade_socket(
+        &self,
+        socket: TcpStream,
+        handshake: Handshake<'_>,
+    ) -> Result<TlsStream<TcpStream>, Failure> {
+        let rustls = self.rustls_connector(&handshake).map_err(TlsConfigError::into_failure)?;
+        let securing = stream::rustls_handshake(socket, &rustls, self.server_name(&handshake));
+        stream::within_tls_timeout(self.timeout, securing).await
     }
 
     /// Performs a handshake, and notes in `choice` what it has shown about the server.
@@ -197,8 +205,10 @@ impl TlsClient {
         connector: &Connector,
         handshake: &Handshake<'_>,
     ) -> Result<(Stream, ConnectTimings), Failure> {
-        let Unsecured { stream, start } = unsecured;
-        stream.secure_with(start, connector, self.server_name(handshake), self.timeout).await
+        let Unsecured { stream, lookup, start } = unsecured;
+        let name = self.server_name(handshake);
+        let (stream, timings) = stream.secure_with(start, connector, name, self.timeout).await?;
+        Ok((stream, ConnectTimings { lookup, ..timings }))
     }
 
     fn server_name<'a>(&'a self, handshake: &Handshake<'a>) -> &'a str {
@@ -318,7 +328,7 @@ pub async fn probe(
         let start = clock::now();
         let connect = |to| stream::connect(to, None);
         let socket = happy_eyeballs::first_connection(&[address], timeout, connect).await?;
-        Ok(Unsecured { stream: Stream::Tcp(socket), start })
+        Ok(Unsecured { stream: Stream::Tcp(socket), lookup: Duration::ZERO, start })
     };
     let client = TlsClient::new(settings, &Secrets::default(), timeout);
     Box::pin(client.connect(Handshake::new(origin, &[b"http/1.1"]), open)).await

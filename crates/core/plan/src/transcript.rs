@@ -63,7 +63,7 @@ pub struct RequestEntry {
     pub exchanges: Vec<(String, String)>,
     /// The last response with the text of its body, if that is HTML.
     pub page: Option<String>,
-    /// Time from the planned start to the end of the last response.
+    /// Time from the start to the end of the last response.
     pub latency: Duration,
     /// Time to the first byte of the response.
     pub first_byte: Option<Duration>,

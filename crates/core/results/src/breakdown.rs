@@ -25,7 +25,7 @@ pub struct ServerTiming {
 pub struct SlowView {
     /// Planned start, in job time.
     pub at_ms: u64,
-    /// Time from the planned start to the end.
+    /// Time from the start to the end.
     pub latency_us: f64,
     /// The latency by phase.
     pub phases_us: Phases<f64>,

@@ -76,7 +76,7 @@ pub struct MetricChange {
 #[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
-    /// The generator's lag, and earlier attempts.
+    /// Earlier attempts, and waits for a token or a free connection.
     Delay,
     /// Opening the connection.
     Connect,

@@ -12,7 +12,7 @@ pub struct GeneratorView {
     pub reason: Option<String>,
     /// Utilization of the busiest core, from 0 to 1, relative to its CPU quota.
     pub busy_share: f64,
-    /// The cause, if generator delays affect the percentiles. Always present for a bottleneck.
+    /// The cause, if generator delays affect the percentiles.
     #[serde(default)]
     pub own_delays: Option<String>,
     /// Share of the time for which the most strained core was throttled, waited, or ran init code.

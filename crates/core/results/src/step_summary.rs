@@ -20,7 +20,7 @@ pub struct StepSummary {
     pub is_preparation: bool,
     /// Request counts; iterations are not counted by step.
     pub totals: Totals,
-    /// Time from the planned start to the end.
+    /// Time from the start to the end.
     pub latency_us: Latency,
     /// Time from the actual start to the end.
     pub service_time_us: Latency,

@@ -127,7 +127,7 @@ pub struct Summary {
     /// The connections that the load has opened. Absent in results of earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connections: Option<ConnectionSummary>,
-    /// Time from the planned start of requests to their end.
+    /// Time from the start of requests to their end.
     pub latency_us: Latency,
     /// Time from the actual start of requests to their end.
     pub service_time_us: Latency,

@@ -30,7 +30,7 @@ pub struct DatacenterFigures {
     /// Requests that a stop cancelled.
     #[serde(default)]
     pub cancelled: u64,
-    /// Time from the planned start of requests to their end.
+    /// Time from the start of requests to their end.
     pub latency_us: Latency,
     /// Milliseconds since the last report, if the datacenter is silent.
     pub silent_for_ms: Option<u64>,

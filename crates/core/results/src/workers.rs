@@ -22,7 +22,7 @@ pub struct WorkerSummary {
     pub cancelled: u64,
     /// Requests that the worker could not send. They are not among `requests`.
     pub unsent: u64,
-    /// Time from the planned start of requests to their end, without interrupted requests. In a
+    /// Time from the start of requests to their end, without interrupted requests. In a
     /// large cluster, the percentiles are approximate.
     pub latency_us: Latency,
     /// Mean utilization of its busiest core, from 0 to 1.

@@ -3,6 +3,7 @@
 //! Winsock has the calls of Unix, but other defaults and errors. These functions give it the
 //! behavior of Unix.
 
+pub mod stamps;
 #[cfg(test)]
 mod tests;
 #[cfg(unix)]

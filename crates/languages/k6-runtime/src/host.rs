@@ -259,6 +259,7 @@ impl Host for VuHost {
             let mut meters = self.source.meters.borrow_mut();
             meters.record_group(&mut recorder, tags.group, seconds);
         }
+        self.run.note_urgent_response();
         self.count_one(K6Metric::GroupDuration, seconds, tags);
     }
 

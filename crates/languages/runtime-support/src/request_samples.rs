@@ -21,12 +21,16 @@ pub fn request_timings(call: &InFlight, end: Instant, has_failed: bool) -> Timin
     let connecting = trace.connect.get().unwrap_or_default();
     let tls = trace.tls.get().unwrap_or_default();
     let first_byte = trace.first_byte.get().unwrap_or(end);
-    let connected = call.start + connecting + tls;
+    // Whatever precedes the first byte of the request is `blocked`, such as the lookup of a name.
+    let blocked =
+        trace.sending_at.get().map_or(Duration::ZERO, |at| at.min(first_byte) - call.start);
+    let blocked = blocked.max(connecting + tls);
+    let connected = call.start + blocked;
     // A server can respond before it has the whole request, but the phases must not overlap.
     let sent = trace.sent_at.get().unwrap_or(connected).min(first_byte).max(connected);
 
     Timings {
-        blocked: connecting + tls,
+        blocked,
         connecting,
         tls,
         sending: sent - connected,

@@ -21,6 +21,7 @@ use crate::config::EngineConfig;
 use crate::core_time::CoreTime;
 use crate::messages::{Command, CoreEvent, CoreMessage};
 use crate::run::CoreState;
+use crate::schedule::wake_ups;
 
 /// Capacity of a core's command queue.
 pub(crate) const COMMANDS_MAX: usize = 256;
@@ -125,6 +126,7 @@ fn spawn_thread(
         // A `LocalSet` would be a second scheduler, and cost system calls whenever the core wakes
         // up.
         let mut builder = tokio::runtime::Builder::new_current_thread();
+        builder.on_thread_park(wake_ups::before_waiting);
         let runtime = match builder.enable_all().build_local(LocalOptions::default()) {
             Ok(runtime) => runtime,
             Err(error) => return drop(error_sender.send(error)),

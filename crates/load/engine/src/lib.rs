@@ -84,7 +84,7 @@ pub use crate::runtime::{ExternalProcess, Program, Runtime, Runtimes};
 pub use crate::vu::activity::DeclaredWait;
 pub use crate::vu::behavior::{Behavior, SavedVu};
 pub use crate::vu::caller::{CallOptions, Caller, Evaluation, Role, TryResult, own_limit_of};
-pub use crate::vu::deferred::{Connections, DeferredRequest, SampleCall, Timeouts};
+pub use crate::vu::deferred::{Connections, DeferredRequest, ExchangeTimes, SampleCall, Timeouts};
 pub use crate::vu::exchange::exchange;
 pub use crate::vu::in_flight::InFlight;
 pub use crate::vu::lifecycle::Spawner;

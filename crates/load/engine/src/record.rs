@@ -10,6 +10,7 @@ pub(crate) mod log;
 pub(crate) mod open_requests;
 mod protocol_metrics;
 pub(crate) mod reporter;
+pub(crate) mod responses;
 mod row_waits;
 pub(crate) mod sampler;
 pub(crate) mod scrapes;

@@ -54,6 +54,7 @@ use crate::schedule::iterations::Iterations;
 use crate::schedule::lease::Lease;
 use crate::schedule::numbering::Numbering;
 use crate::schedule::running_cores::RunningCores;
+use crate::schedule::wake_ups::Patience;
 use crate::vu::control::Control;
 use crate::vu::setup_cookies;
 use crate::work::{EarlierLoad, Lane, Stop, Work};
@@ -125,6 +126,7 @@ pub struct Run {
     pub(crate) numbering: Cell<Numbering>,
     /// VUs of an arrival rate that wait for an iteration. The first one has waited longest.
     pub(crate) idle: RefCell<VecDeque<Rc<Control>>>,
+    pub(crate) patience: Rc<Patience>,
     pub(crate) handover: Cell<Option<Handover>>,
     /// Wakes the executor after a stop, a pause, a handover, or a change of the rows.
     pub(crate) changed: Notify,
@@ -205,6 +207,7 @@ impl Run {
             recorder: RefCell::new(recorder),
             sampler: None,
             extras: WindowExtras { examples, waits, ..WindowExtras::default() },
+            patience: Rc::default(),
             tally: RefCell::default(),
             published: RefCell::default(),
             log: TestLog::default(),

@@ -17,3 +17,4 @@ mod recorded;
 pub(crate) mod running_cores;
 pub(crate) mod starts;
 mod succession;
+pub(crate) mod wake_ups;

@@ -82,10 +82,13 @@ pub struct Net {
 /// The state of the current iteration, or of the VU's setup or teardown.
 #[derive(Debug, Default)]
 pub struct IterationState {
-    /// The latency of the next request counts from here instead of from its own start.
+    /// Set if the iteration has waited for the target before it could begin. The latency of its first
+    /// request counts from here.
     pub intended: Option<Instant>,
     /// The iteration has reached a request.
     pub has_requested: bool,
+    /// It has not paused since its last request.
+    pub(crate) follows_request: bool,
     /// A limit of Hyperscale that the iteration has hit.
     pub limit: Option<OwnLimit>,
     /// The time at which its first request was due.
@@ -187,6 +190,7 @@ impl Vu {
     pub(crate) fn prepare_iteration(&mut self, row: u64, draw: Option<u64>) {
         let run = &*self.run;
         self.iteration.has_requested = false;
+        self.iteration.follows_request = false;
         self.iteration.failed_by = None;
         self.iteration.first_due = None;
         self.iteration.unsent = None;
@@ -312,10 +316,9 @@ impl Vu {
     /// Sleeps for a think time, which is excluded from the next request's latency.
     pub fn pause(&mut self, time: Duration) -> impl Future<Output = ()> {
         let mut end = clock::now() + time;
-        if let Some(intended) = &mut self.iteration.intended {
-            // The next request belongs to a schedule, so it must not be late.
-            *intended += time;
-        } else if let Some(job_time) = self.run.clock.job_time(end) {
+        self.iteration.follows_request = false;
+        self.iteration.intended = self.iteration.intended.map(|intended| intended + time);
+        if let Some(job_time) = self.run.clock.job_time(end) {
             end += think_time::delay_to_shared_wake_up(time, job_time, self.run.vus.active());
         }
 

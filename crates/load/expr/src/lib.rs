@@ -182,7 +182,7 @@ pub trait ResponseFields {
     fn is_redirected(&self) -> bool {
         false
     }
-    /// From the (intended) start to the last byte.
+    /// From the start to the last byte.
     fn latency(&self) -> Duration;
     /// From the start to the first byte.
     fn first_byte(&self) -> Duration;

@@ -162,7 +162,17 @@ impl<B: Broker> Protocol for BrokerProtocol<B> {
         }
 
         // This includes the bytes that were transferred in the background since the last step.
+        let arrived_at = peer.last_arrival();
         peer.count_traffic(answer.trace);
+        // Other steps end with a timer, a write, or a login.
+        let ends_with_input = call.step.wait.is_none()
+            && !call.step.closes
+            && !answer.trace.is_one_way.get()
+            && answer.trace.connect.get().is_none();
+        if ends_with_input && arrived_at.is_some() {
+            answer.trace.received_message_at(arrived_at);
+        }
+
         if call.step.closes {
             session.peers.swap_remove(peer_index);
         }

@@ -337,8 +337,9 @@ impl Protocol for Browser {
             // A script's asynchronous call runs on a helper VU, whose session lacks the visit.
             Call::Operation { visit, .. } => session.core.find_visit(*visit)?,
         };
-        // `own_time` is excluded from the latency. Starting the browser is not the target's time.
-        answer.own_time = clock::now() - called_at;
+        // Starting the browser is not the target's time.
+        let sent_at = clock::now();
+        answer.trace.exclude(sent_at - called_at);
 
         let reply = match call {
             Call::Step(step) => {
@@ -355,7 +356,7 @@ impl Protocol for Browser {
         // If the driver has timed the actions, everything else is excluded too: creating contexts,
         // taking screenshots, and waiting for Web Vitals.
         if let Some(latency) = reply.head.latency() {
-            answer.own_time = (clock::now() - called_at).saturating_sub(latency);
+            answer.trace.exclude((clock::now() - sent_at).saturating_sub(latency));
         }
         visit.process_reply(reply, answer)
     }

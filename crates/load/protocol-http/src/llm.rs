@@ -193,7 +193,7 @@ impl Protocol for Llm {
         let build_start = clock::now();
         let request = call.request().map_err(protocol_violation)?;
         let start = clock::now();
-        answer.own_time = start - build_start;
+        answer.trace.exclude(start - build_start);
 
         // A stream is parsed as it arrives. Any other response must be kept whole to be parsed.
         let reply = track_reply(call, start, answer);
@@ -206,7 +206,7 @@ impl Protocol for Llm {
         session.network.link.clone_from(&vu.network.link);
         // For a stream, this feeds the event parser that `track_reply` has put in `answer`.
         let response = session.send_with_parser(HttpClient::of(vu)?, &request, answer).await?;
-        let end = clock::now();
+        let end = answer.trace.arrived_at.get().unwrap_or_else(clock::now);
         // `finish_reply` needs the step's own setting to decide whether to build JSON for checks.
         answer.keep = original_keep;
 

@@ -134,7 +134,7 @@ impl Protocol for Mcp {
         let keep = std::mem::replace(&mut answer.keep, Keep::All(KEPT_BYTES_MAX));
         let cleanup_time = session.clean_up_before(call, http, answer.trace.is_retry.get()).await;
         let reply = session.run(call, vu, answer).await;
-        answer.own_time = cleanup_time;
+        answer.trace.exclude(cleanup_time);
         answer.keep = keep;
 
         step_outcome(reply, call, answer)

@@ -25,8 +25,6 @@ pub struct Answer<'a> {
     pub values: Vec<(usize, f64)>,
     /// The server's reason for rejecting the request, or what a timeout should add to its message.
     pub reason: String,
-    /// Client-side processing time, which is excluded from the latency.
-    pub own_time: Duration,
     /// Delay between the arrival of the response and the moment when it was noticed.
     pub late: Option<Duration>,
 }
@@ -39,16 +37,7 @@ impl<'a> Answer<'a> {
         kept: &'a mut KeptResponse,
         notes: Option<&'a mut Notes>,
     ) -> Self {
-        Self {
-            trace,
-            keep,
-            kept,
-            notes,
-            values: Vec::new(),
-            reason: String::new(),
-            own_time: Duration::ZERO,
-            late: None,
-        }
+        Self { trace, keep, kept, notes, values: Vec::new(), reason: String::new(), late: None }
     }
 
     /// Takes the samples of the protocol's own metrics, even if the call was cancelled.

@@ -136,6 +136,14 @@ impl KeptResponse {
         self.is_dropped = other.is_dropped;
     }
 
+    /// Gives the events in the next bytes the kernel's time of arrival, if there is one.
+    #[inline]
+    pub fn note_arrival(&self, arrived_at: Option<std::time::Instant>) {
+        if let Some(events) = &self.events {
+            events.borrow_mut().arrived_at = arrived_at;
+        }
+    }
+
     /// Counts a chunk of the body, and passes it to the event parser, the feed, and the verifier.
     /// `limit` is the maximum length of the whole stored body. With `None`, nothing is stored.
     pub fn add(&mut self, limit: Option<usize>, bytes: &[u8]) {

@@ -96,6 +96,8 @@ pub struct Events {
     first: Option<f64>,
     /// Seconds between consecutive counted events.
     gaps: Vec<f64>,
+    /// The kernel's time for the bytes that are being parsed.
+    pub(crate) arrived_at: Option<Instant>,
     /// Detects a stalled stream. It is shared with the trace of the call.
     pub pace: Option<Rc<Pace>>,
     /// Whether the limit is reached, or the server has sent an error.
@@ -123,6 +125,7 @@ impl Events {
             last: clock::now(),
             first: None,
             gaps: Vec::new(),
+            arrived_at: None,
             pace: None,
             is_finished: false,
         }
@@ -242,7 +245,7 @@ impl Events {
 
     /// Handles a complete event, which fails the stream, goes to the listener, or is measured here.
     fn end_event(&mut self) {
-        let now = clock::now();
+        let now = self.arrived_at.unwrap_or_else(clock::now);
 
         // An error event is not a failure if the step waits for it with `until`.
         if self.is_error && !self.has_until_text {

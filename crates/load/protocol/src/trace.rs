@@ -19,13 +19,25 @@ const IDLE_TIME_MIN: Duration = Duration::from_millis(100);
 /// server has probably failed while it worked on the request.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(500);
 
+/// A shorter lookup has found the name in the cache, and is not worth an allocation.
+const LOOKUP_MIN: Duration = Duration::from_micros(20);
+
 /// The progress of an exchange. It outlives the exchange, so it shows how far a cancelled one got.
 #[derive(Debug, Default)]
 pub struct Trace {
+    /// When the request began to leave, if it may have waited for a connection.
+    pub sending_at: Cell<Option<Instant>>,
     /// When the request was completely sent. Only measured where it can matter.
     pub sent_at: Cell<Option<Instant>>,
     /// Arrival of the first byte of the first response.
     pub first_byte: Cell<Option<Instant>>,
+    /// The kernel's time for the last received bytes, unless the call has had to wait since. If the
+    /// call ends now, this is its end.
+    pub arrived_at: Cell<Option<Instant>>,
+    /// Whether that time also depends on other calls, which share its reads or its pool.
+    pub depends_on_others: Cell<bool>,
+    /// The time in which the target has waited for the generator, in nanoseconds.
+    own_nanos: Cell<u64>,
     /// The status of the last response.
     pub status: Cell<Option<u16>>,
     /// Bytes received, heads included.
@@ -75,6 +87,8 @@ pub struct Rare {
     pub error_code: RefCell<String>,
     /// The outcome of an earlier attempt that may have taken effect.
     pub uncertain_outcome: Cell<Option<Outcome>>,
+    /// The time to resolve the name for a new connection.
+    lookup: Cell<Duration>,
     /// The results of the failed attempts that the protocol resent by itself.
     resent_after: RefCell<Vec<AttemptResult>>,
     /// The end of the connection's previous exchange, if the connection was lost before any response.
@@ -188,22 +202,76 @@ impl Trace {
         self.rare.get()?.id.get()
     }
 
-    /// Counts received bytes, and records the time of the first.
+    /// Counts bytes that have arrived just now, as far as anything is known.
     #[inline]
     pub fn received(&self, bytes: usize) {
+        self.received_at(bytes, None);
+    }
+
+    /// Counts received bytes, with the kernel's time of their arrival if there is one.
+    #[inline]
+    pub fn received_at(&self, bytes: usize, arrived_at: Option<Instant>) {
+        // A call may read from several connections.
+        self.arrived_at.update(|earlier| arrived_at.map(|at| earlier.map_or(at, |it| it.max(at))));
         if self.first_byte.get().is_none() {
-            self.first_byte.set(Some(clock::now()));
+            self.first_byte.set(Some(arrived_at.unwrap_or_else(clock::now)));
         } else if let Some(rare) = self.rare.get()
             && rare.awaits_follow_up.take()
         {
-            rare.follow_up_first_byte.set(Some(clock::now()));
+            rare.follow_up_first_byte.set(Some(arrived_at.unwrap_or_else(clock::now)));
         }
         self.bytes_in.set(self.bytes_in.get() + bytes as u64);
+    }
+
+    /// Records the arrival of the awaited message, on a connection that other messages use too.
+    pub fn received_message_at(&self, arrived_at: Option<Instant>) {
+        self.arrived_at.set(arrived_at);
+        self.depends_on_others.set(true);
+    }
+
+    /// Notes that the call has its connection, and sends its first request at this time.
+    #[inline]
+    pub fn begin_sending(&self, at: impl FnOnce() -> Instant) {
+        let is_first = self.first_byte.get().is_none() && self.resent.get() == 0;
+        if is_first && self.sending_at.get().is_none() {
+            self.sending_at.set(Some(at()));
+        }
+    }
+
+    /// Notes that the call is about to send again. The time since the last response is the
+    /// generator's.
+    #[inline]
+    pub fn begin_round_trip(&self) {
+        if let Some(arrived_at) = self.arrived_at.take() {
+            self.exclude_after_response(clock::now().saturating_duration_since(arrived_at));
+        }
+    }
+
+    /// The engine excludes time by moving the start of the call, so earlier events must move too.
+    fn exclude_after_response(&self, time: Duration) {
+        for event in [&self.sending_at, &self.sent_at, &self.first_byte] {
+            event.update(|at| at.map(|at| at + time));
+        }
+        self.exclude(time);
+    }
+
+    /// Excludes the generator's own work or delay from the latency.
+    #[inline]
+    pub fn exclude(&self, time: Duration) {
+        let nanos = u64::try_from(time.as_nanos()).unwrap_or(0);
+        self.own_nanos.update(|earlier| earlier + nanos);
+    }
+
+    /// Takes the time that was excluded since the last call of this method, if there is any.
+    #[inline]
+    pub fn take_own_time(&self) -> Option<Duration> {
+        (self.own_nanos.get() > 0).then(|| Duration::from_nanos(self.own_nanos.take()))
     }
 
     /// Clears the response before the request is resent.
     pub fn restart(&self) {
         self.set_first_byte(None);
+        self.arrived_at.set(None);
         self.status.set(None);
         self.redirected.set(false);
         self.is_one_way.set(false);
@@ -232,6 +300,7 @@ impl Trace {
     /// Starts a follow-up request in the same exchange. The time until its response counts as
     /// waiting.
     pub fn follow_up(&self) {
+        self.begin_round_trip();
         self.rare().follow_up_first_byte.set(None);
         self.rare().awaits_follow_up.set(true);
     }
@@ -247,9 +316,9 @@ impl Trace {
     }
 
     /// Splits the duration of a request into phases. The request was due at `scheduled`, and its
-    /// last attempt lasted from `start` to `end`. The `delay` before that attempt consists of the
-    /// generator's lag, any earlier attempts, and the pauses before retries. `wait` includes
-    /// sending the request. The engine records the phases for each step.
+    /// last attempt lasted from `start` to `end`. The `delay` consists of earlier attempts, the
+    /// pauses before retries, and waits for a token or a free connection. `connect` includes the
+    /// lookup of the name, and `wait` includes sending the request.
     #[must_use]
     pub fn phases(&self, scheduled: Instant, start: Instant, end: Instant) -> Phases<Duration> {
         let response_at = self.final_response_at();
@@ -269,7 +338,9 @@ impl Trace {
         let is_unconnected =
             response_at.is_none() && self.status.get().is_none() && self.bytes_out.get() == 0;
         let connect = take(match self.connect.get() {
-            Some(measured) => measured,
+            Some(measured) => {
+                measured + self.rare.get().map_or(Duration::ZERO, |it| it.lookup.get())
+            }
             // The attempt spent all of its time trying to connect.
             None if is_unconnected => Duration::MAX,
             // The attempt reused a connection.
@@ -277,7 +348,10 @@ impl Trace {
         });
 
         // Most requests start on time, and comparing instants is much cheaper than subtracting.
-        let delay = if start > scheduled { start - scheduled } else { Duration::ZERO };
+        let mut delay = if start > scheduled { start - scheduled } else { Duration::ZERO };
+        if let Some(sending_at) = self.sending_at.get().filter(|at| *at > start) {
+            delay += take((sending_at - start).saturating_sub(connect + tls));
+        }
         Phases { delay, connect, tls, wait: remaining, receive }
     }
 
@@ -323,8 +397,12 @@ impl Trace {
 
     /// Counts the time since `start`, including greeting and login, as connect time.
     pub fn logged_in(&self, start: Instant) {
+        self.begin_round_trip();
         let took = clock::now().saturating_duration_since(start);
-        self.connect.set(Some(took.saturating_sub(self.tls.get().unwrap_or_default())));
+        let lookup = self.rare.get().map_or(Duration::ZERO, |rare| rare.lookup.get());
+        let own_time = Duration::from_nanos(self.own_nanos.get());
+        let others = lookup + self.tls.get().unwrap_or_default() + own_time;
+        self.connect.set(Some(took.saturating_sub(others)));
         self.set_first_byte(None);
     }
 
@@ -332,5 +410,9 @@ impl Trace {
     pub fn opened(&self, opened: ConnectTimings) {
         self.connect.set(Some(opened.connect));
         self.tls.set(opened.tls);
+        self.exclude(opened.own_time);
+        if opened.lookup >= LOOKUP_MIN {
+            self.rare().lookup.set(opened.lookup);
+        }
     }
 }

@@ -76,7 +76,8 @@ impl Wire {
             return Err(protocol_violation("unexpected data before the TLS handshake"));
         }
 
-        let upgraded = self.shared.dialer.upgrade(self.stream.into_inner(), host, None, verify);
+        trace.begin_round_trip();
+        let upgraded = self.shared.dialer.upgrade(self.stream.into_inner(), host, verify);
         let (stream, took) = Box::pin(upgraded).await?;
         self.stream = SweptStream::new(stream);
         trace.tls.set(took);
@@ -88,6 +89,7 @@ impl Wire {
     /// # Errors
     /// If the connection is lost.
     pub async fn send(&mut self, bytes: &[u8], trace: &Trace) -> Result<(), Failure> {
+        trace.begin_round_trip();
         self.stream.write(bytes).await.map_err(lost)?;
         trace.sent(bytes.len());
         Ok(())
@@ -113,7 +115,7 @@ impl Wire {
             return Err(closed());
         }
 
-        trace.received(read);
+        trace.received_at(read, self.stream.arrived_at());
         self.input.extend_from_slice(&self.shared.scratch.borrow()[..read]);
         Ok(())
     }

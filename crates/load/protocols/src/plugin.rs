@@ -183,9 +183,9 @@ impl Protocol for Plugin {
         call.check_keys(&process.greeting)?;
         session.remember_process(&process);
 
-        // `own_time` is excluded from the latency. Starting the program is not the target's work.
+        // Starting the program is not the target's work.
         let sent_at = clock::now();
-        answer.own_time = sent_at - called_at;
+        answer.trace.exclude(sent_at - called_at);
 
         let user = session.user;
         let json = &call.json;
@@ -215,9 +215,8 @@ fn record_reply(
     // If the program has measured the latency, the rest of the round trip is overhead.
     if let Some(latency) = head.latency() {
         let overhead = received_at.saturating_duration_since(sent_at).saturating_sub(latency);
-        // The engine subtracts `own_time` from the step's latency, and records `late` as lag of the
-        // load generator.
-        answer.own_time += overhead;
+        answer.trace.exclude(overhead);
+        // The engine records this as lag of the load generator.
         answer.late = Some(overhead);
     }
 

@@ -183,7 +183,7 @@ impl Client for Smtp {
         // Encoding large attachments takes time, which must not count as latency.
         let start = clock::now();
         let data = mail.data();
-        answer.own_time += clock::now().saturating_duration_since(start);
+        trace.exclude(clock::now().saturating_duration_since(start));
 
         if let Err(task_error) = self.send_envelope(mail, trace).await {
             // The server remembers a partial envelope, which the next email must not inherit.

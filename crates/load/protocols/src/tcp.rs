@@ -15,8 +15,8 @@ use hyperscale_protocol::spec::Kind::{Bool, Count, Template, Text};
 use hyperscale_protocol::spec::{Section, Spec, key, sub};
 use hyperscale_protocol::wire::{closed, lost};
 use hyperscale_protocol::{
-    Answer, CountedAs, Files, KEPT_BYTES_MAX, Keys, PrepareError, Protocol, Shared, Trace,
-    VuContext, Watch, address_of, connection_of,
+    Answer, CountedAs, Files, KEPT_BYTES_MAX, Keys, PrepareError, Protocol, Shared, VuContext,
+    Watch, address_of, connection_of,
 };
 use serde_json::{Value, json};
 use url::Url;
@@ -210,7 +210,10 @@ impl Protocol for Tcp {
             // `scratch` is the read buffer that all VUs of a core share.
             let read =
                 stream.read(&session.shared.scratch).await.map_err(lost).map_err(note_loss)?;
-            append_input(&mut received, &session.shared.scratch.borrow()[..read], trace)
+            if read > 0 {
+                trace.received_at(read, stream.arrived_at());
+            }
+            append_input(&mut received, &session.shared.scratch.borrow()[..read])
                 .map_err(note_loss)?;
         };
         // This is the response that checks and captures read. `""` means no headers.
@@ -248,13 +251,12 @@ impl Protocol for Tcp {
 }
 
 /// Appends the result of a read to an incomplete response. Empty input is the end of the stream.
-fn append_input(received: &mut Vec<u8>, input: &[u8], trace: &Trace) -> Result<(), Failure> {
+fn append_input(received: &mut Vec<u8>, input: &[u8]) -> Result<(), Failure> {
     if input.is_empty() {
         let message = "the connection was closed before the end of the response";
         return Err(Failure::new(Outcome::Reset, message));
     }
 
-    trace.received(input.len());
     received.extend_from_slice(input);
     if received.len() > KEPT_BYTES_MAX {
         let message = format!("the response has more than {KEPT_BYTES_MAX} bytes");

@@ -17,6 +17,8 @@ mod bad_input;
 mod baselines;
 mod capacity;
 mod chaos;
+#[cfg(target_os = "linux")]
+mod clock;
 #[cfg(unix)]
 mod comparing;
 mod conclusions;

@@ -393,8 +393,7 @@ async fn an_upgrade_asks_for_a_new_connection_only_when_the_backend_changes() {
         let dialer = dialer(certificates.trusting("ca.pem"));
         let upgrade = async || {
             let (stream, _) = dialer.dial(&plaintext, &[]).await.unwrap();
-            let result =
-                Box::pin(dialer.upgrade(stream, &plaintext.host, None, Verify::Always)).await;
+            let result = Box::pin(dialer.upgrade(stream, &plaintext.host, Verify::Always)).await;
             result.err().map(|failure| failure.kind)
         };
 

@@ -8,6 +8,7 @@ use hyperscale_metrics::{CheckIndex, ErrorTable, Reading, RowBatch};
 use crate::record::credentials::KnownCredentials;
 use crate::record::examples::Examples;
 use crate::record::open_requests::OpenRequests;
+use crate::record::responses::Responses;
 use crate::record::screenshots::SavedScreenshots;
 use crate::record::slowest::Slowest;
 use crate::record::waits::EndedWaits;
@@ -21,6 +22,7 @@ pub(crate) struct WindowExtras {
     /// The window into which the core counts, once it has started.
     pub(crate) window: Cell<Option<OpenWindow>>,
     pub(crate) open_requests: RefCell<OpenRequests>,
+    pub(crate) responses: Responses,
     pub(crate) waits: RefCell<EndedWaits>,
     /// Present while a try is evaluated that may be repeated.
     pub(crate) held_checks: RefCell<Option<CheckResults>>,

@@ -9,16 +9,18 @@ use std::time::{Duration, Instant};
 
 use hyperscale_metrics::{PendingRequests, Threshold, WindowStats};
 use hyperscale_net::clock;
-use hyperscale_plan::Workflow;
+use hyperscale_plan::{LoadKind, Workflow};
 
 use crate::core_time::CoreTime;
 use crate::messages::CoreMessage;
 use crate::old_build::window_of_twin;
+use crate::record::responses::WindowResponses;
 use crate::record::strain::{CoreUsage, StrainMeter};
 use crate::record::window::OpenWindow;
 use crate::run::Run;
 use crate::run::vu_counts::WindowVus;
 use crate::runtime::Program;
+use crate::schedule::wake_ups::PacedWindow;
 
 /// A thread that does not run for longer than this was frozen, and its looping VUs count as missing
 /// for that time.
@@ -118,11 +120,13 @@ impl Reporter {
 
     /// Takes the counts out of the run, and opens the window after the one that contains `at`.
     fn close_window(&mut self, at: Instant, kind: WindowKind) -> CoreMessage {
-        let usage = self.take_usage(kind);
+        let mut usage = self.take_usage(kind);
         let run = &self.run;
         let in_flight = run.extras.open_requests.borrow().count();
         let oldest = run.extras.open_requests.borrow().oldest_age(clock::now());
         let vus = self.take_vus(kind);
+        let responses = run.extras.responses.take();
+        usage.strain.responses = responses.timed;
         let in_paths = run.extras.credentials.in_paths(&run.work);
         let slowest = run.extras.slowest.borrow_mut().take(
             &run.recorder.borrow(),
@@ -139,6 +143,7 @@ impl Reporter {
         run.recorder.borrow_mut().note_origins(&run.protocols.dialer().take_new_origins());
         let mut counted = run.recorder.borrow_mut().take_window(open.number, closed.number);
         counted.stats.unfinished.deliveries = run.protocols.late().deliveries.take_logs();
+        self.update_patience(responses, &counted, vus.reported);
 
         let stats = WindowStats {
             vus: vus.reported,
@@ -186,6 +191,29 @@ impl Reporter {
             usage.busy = usage.busy.max(usage.strain.python);
         }
         usage
+    }
+
+    /// `peak_vus` is the largest number of VUs that were in an iteration during the window.
+    fn update_patience(&self, responses: WindowResponses, counted: &WindowStats, peak_vus: u32) {
+        let run = &self.run;
+        let load = &run.workflow().load;
+        if load.kind() != LoadKind::Arrivals {
+            return;
+        }
+
+        let latencies = counted.stats.steps.iter().map(|(_, step)| step.latency.sum_min_max());
+        let total: Duration = latencies.map(|(sum, ..)| sum.duration()).sum();
+        let requests = u32::try_from(counted.stats.requests()).unwrap_or(u32::MAX);
+        // A VU beyond the prepared ones would open another connection.
+        let allowed = run.slice.count(load.vus_max().into());
+        let vus = self.program.vus_in_turn(run).unwrap_or(allowed);
+
+        run.patience.update(PacedWindow {
+            length: run.work.window,
+            responses,
+            latency: total.checked_div(requests).unwrap_or_default(),
+            spare_vus: vus.saturating_sub(peak_vus.into()),
+        });
     }
 
     fn take_vus(&self, kind: WindowKind) -> WindowVus {

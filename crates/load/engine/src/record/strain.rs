@@ -118,10 +118,10 @@ impl TimeBreakdown {
             waiting: of_wall_time(self.waiting),
             runnable: of_wall_time(self.busy + self.waiting),
             browsers: self.browsers,
-            python: 0,
             quota: quota.map_or(0, |cores| (cores * 1_000.0).round() as u32),
             over_ms: u32::try_from(self.wall.as_millis()).unwrap_or(u32::MAX),
             unmeasured: self.unmeasured,
+            ..Strain::default()
         };
 
         // A worker has no more load threads than whole cores, so only a quota below 1 limits one.

@@ -28,6 +28,13 @@ impl Run {
         result
     }
 
+    /// Notes that a response must not wait for the core, because the test measures the time around
+    /// it, or because another request follows at once.
+    #[inline]
+    pub fn note_urgent_response(&self) {
+        self.extras.responses.note_urgent();
+    }
+
     /// Records a value, if the test records the metric. Gauges need [`Self::record_now`].
     pub fn record(&self, series: Option<SeriesIndex>, value: f64) {
         if let Some(series) = series {

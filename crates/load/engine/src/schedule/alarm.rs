@@ -1,5 +1,5 @@
 //! A high-resolution timer for iteration starts. Tokio's timer has a resolution of a millisecond,
-//! and the delay of a start counts as latency.
+//! which would send the requests of a high rate in bursts.
 
 use std::io;
 use std::time::{Duration, Instant};

@@ -86,6 +86,7 @@ impl VuPool {
             });
             if due_at > now {
                 let wake_at = last_wake_up.map_or(due_at, |last| due_at.max(last + START_STEP));
+                let wake_at = run.patience.plan_wake_up(wake_at);
                 tokio::select! {
                     biased; // The alarm nearly always wins, and the others need not be polled then.
                     () = alarm.at(wake_at) => {}
@@ -220,12 +221,10 @@ impl VuPool {
         let draw = self.draw_rows()?;
         let start = Start {
             due: at,
-            // Latency counts from `intended`. A long delay counts only as generator lag.
-            intended: if now - at > ON_TIME { now } else { at },
             number: due.number,
             draw,
             continues_session: session_vu.is_some(),
-            was_queued: false,
+            queued_at: None,
         };
 
         if let Some(control) = session_vu {

@@ -22,6 +22,7 @@ use crate::record::tally::Tally;
 use crate::run::Run;
 use crate::runtime::Program;
 use crate::schedule::pool::{StartPoint, VuPool};
+use crate::schedule::wake_ups::RunningLoad;
 use crate::vu::behavior::SavedVu;
 use crate::vu::lifecycle::Quota;
 
@@ -38,6 +39,7 @@ pub(crate) async fn execute(
 ) -> Result<(), ExecutionError> {
     let mut pool = VuPool::new(Rc::clone(run), Rc::clone(program), prepared);
     let running = run.running_cores().enter();
+    let _running_load = RunningLoad::new(&run.patience);
     let work = &run.work;
     let earlier = run.earlier_load();
     let kind = pool.load.kind();

@@ -30,16 +30,14 @@ use crate::vu::pacing::Pacing;
 pub(crate) struct Start {
     /// The scheduled time.
     pub(crate) due: Instant,
-    /// The instant from which the latency of its first request counts.
-    pub(crate) intended: Instant,
     /// Its number within the whole load.
     pub(crate) number: u64,
     /// Its draw of unique rows, if it needs one.
     pub(crate) draw: Option<u64>,
     /// Whether it has the cookies and variables of the VU's last iteration.
     pub(crate) continues_session: bool,
-    /// Whether it has waited for the iteration before it. That wait is latency, not lag.
-    pub(crate) was_queued: bool,
+    /// Set if it has had to wait for the iteration before it. That wait is latency, not lag.
+    pub(crate) queued_at: Option<Instant>,
 }
 
 /// The recorded session that a VU runs.
@@ -167,7 +165,7 @@ impl Control {
         if is_free {
             self.assign(start);
         } else {
-            session.queued.push_back(Start { was_queued: true, ..start });
+            session.queued.push_back(Start { queued_at: Some(clock::now()), ..start });
         }
         is_free
     }

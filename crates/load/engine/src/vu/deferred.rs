@@ -64,6 +64,15 @@ pub struct Timeouts {
     pub silence: Duration,
 }
 
+/// The durations of an exchange, from its start.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct ExchangeTimes {
+    /// Until the response began to arrive.
+    pub until_head: Duration,
+    /// Until its end.
+    pub whole: Duration,
+}
+
 /// A request that is counted when it is dropped: as cancelled during an exchange, and otherwise
 /// with its latest outcome.
 pub struct DeferredRequest {
@@ -110,7 +119,7 @@ impl DeferredRequest {
         }
     }
 
-    /// Sends the request, or one that follows from it, within the execution lease. Returns the time
+    /// Sends the request, or one that follows from it, within the execution lease. Returns the times
     /// of this exchange, and its failure if no complete response has arrived.
     pub async fn exchange(
         &mut self,
@@ -118,15 +127,19 @@ impl DeferredRequest {
         Connections { sessions, watchdog }: &mut Connections,
         request: PreparedCall,
         timeouts: Timeouts,
-    ) -> (Duration, Option<Failure>) {
+    ) -> (ExchangeTimes, Option<Failure>) {
         let start = self.call.run.lease.until_valid().await;
         self.resume_at(start);
         sessions.begin_turn(protocols);
 
-        // If an exchange has ended before, this one follows from it, for example as a redirect.
+        // If an exchange has ended before, this one follows from it, as a redirect or a retry.
         let trace = &self.call.trace;
-        if self.ended.take().is_some() {
-            trace.redirected.set(trace.status.take().is_some_and(|status| status / 100 == 3));
+        if let Some((outcome, _)) = self.ended.take() {
+            let status = trace.status.take();
+            trace.redirected.set(status.is_some_and(|status| status / 100 == 3));
+            if status.is_none() {
+                trace.count_resend_after(outcome, None);
+            }
             // The time until the next response counts as waiting for the server.
             trace.follow_up();
             self.first_request =
@@ -146,8 +159,15 @@ impl DeferredRequest {
             with_timeouts(timeouts, start, watchdog, trace, sending).await
         };
 
-        let took = clock::now() - start;
-        self.took += took;
+        let end = if result.is_ok() { self.call.end_of_response(start) } else { clock::now() };
+        self.call.exclude_own_time(end);
+        // The other process waits for its responses, and the core does not see what it does next.
+        self.call.run.note_urgent_response();
+
+        let start = (self.call.start + self.took).min(end);
+        let head_at = self.call.trace.final_response_at().map_or(end, |at| at.clamp(start, end));
+        let times = ExchangeTimes { until_head: head_at - start, whole: end - start };
+        self.took += times.whole;
         // Until the other process decides, the request stays open without waiting for the target.
         // Thresholds must not take its growing age for latency.
         self.call.note_answered();
@@ -158,7 +178,7 @@ impl DeferredRequest {
                 (failure.outcome, failure.message.clone())
             }
         });
-        (took, result.err())
+        (times, result.err())
     }
 
     /// Ends a request that the other process has sent and timed. The request itself may follow the
@@ -173,6 +193,7 @@ impl DeferredRequest {
             message = redactor.mask(error);
         }
 
+        self.call.run.extras.responses.count(false);
         self.took = took;
         self.resume_at(clock::now());
         self.ended = (outcome != Outcome::Cancelled).then_some((outcome, message));
@@ -320,7 +341,7 @@ async fn with_timeouts(
         let until_check = (deadline - now).min(silence);
         // `None` means that it is time to check again. The exchange is only borrowed, and goes on.
         if let Some(result) =
-            watchdog.run_with_timeout(now, until_check, None, watched.as_mut()).await
+            watchdog.run_with_timeout(now, until_check, None, trace, watched.as_mut()).await
         {
             return result;
         }

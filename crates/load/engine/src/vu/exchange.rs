@@ -15,8 +15,8 @@
 //! its leader. A *group* is a sequence of steps that is retried as a whole. A VU has `notes` only
 //! if a *transcript* shows its requests to the user.
 //!
-//! The latency of a call counts from `call.from`, when it was due, and `in_window_of` attributes
-//! metrics to that time. `call.start` is the start of the current try, and `call.trace` has its
+//! The latency of a call counts from `call.from`, when it began to wait for the target, and
+//! `in_window_of` attributes metrics to that time. `call.start` is the start of the current try, and `call.trace` has its
 //! measurements. The protocol writes the response to an `Answer`, which stores it in `net.kept`.
 
 use std::ops::ControlFlow;
@@ -116,11 +116,13 @@ pub fn exchange<C: Caller>(
                         start,
                         timeout,
                         first_byte_limit,
+                        &call.trace,
                         pin!(ready.call(&call.run.protocols, sessions, &mut pending.answer)),
                     )
                     .await;
-                end_try(result, &mut pending.answer, caller, &call)
+                end_try(result, &mut pending.answer, caller, &call, start)
             };
+            call.exclude_own_time(try_result.end);
 
             // If the server demands new credentials, the caller asks for one more try with them.
             let (retry_at, is_refused) =
@@ -196,6 +198,7 @@ async fn wait_for_retry<C: Caller>(
     let vu = vu.as_mut();
     call.trace.restart();
     call.trace.is_retry.set(true);
+    call.trace.sending_at.set(None);
     // A large response would occupy the worker's memory budget throughout the wait.
     vu.net.kept.free_large();
     call.start = at;
@@ -479,6 +482,7 @@ impl Vu {
             // Protocols take `is_retry` to mean that their last call is repeated, whereas a group
             // starts over from its first step.
             call.trace.is_retry.set(false);
+            call.trace.sending_at.set(None);
             call.start = start;
             call.count_retry();
             return call;
@@ -494,6 +498,11 @@ impl Vu {
     #[inline]
     fn next_request(&mut self, start: Instant) -> Instant {
         let from = self.iteration.intended.take().unwrap_or_else(|| self.due_time(start));
+        // A late response would delay this request, or lengthen a duration that the test records.
+        let is_timed = self.timers.as_ref().is_some_and(|timers| !timers.is_empty());
+        if std::mem::replace(&mut self.iteration.follows_request, true) || is_timed {
+            self.run.note_urgent_response();
+        }
         self.iteration.has_requested = true;
         self.iteration.first_due.get_or_insert(from);
         from
@@ -552,34 +561,29 @@ const fn keep_for_transcript(keep: Keep, is_transcribed: bool) -> Keep {
     }
 }
 
-/// Returns the first-byte timeout if it applies, with the trace that shows when that byte arrives.
+/// Returns the first-byte timeout if it applies.
 #[inline]
-fn first_byte_limit_of(options: CallOptions, call: &InFlight) -> Option<(Duration, &Trace)> {
-    let limit = call.run.plan().net.first_byte_timeout.filter(|_| options.limits_first_byte);
-    limit.map(|limit| (limit, &call.trace))
+fn first_byte_limit_of(options: CallOptions, call: &InFlight) -> Option<Duration> {
+    call.run.plan().net.first_byte_timeout.filter(|_| options.limits_first_byte)
 }
 
-/// Builds the result of a try that has just ended; `result` is `None` after a timeout.
+/// Builds the result of a try that began at `start`, and has just returned. `result` is `None` after
+/// a timeout.
 #[inline(always)]
 fn end_try(
     result: Option<Result<Outcome, Failure>>,
     answer: &mut Answer<'_>,
     caller: &impl Caller,
     call: &InFlight,
+    start: Instant,
 ) -> TryResult {
-    let has_measurements =
-        answer.has_values() || answer.late.is_some() || !answer.own_time.is_zero();
+    let has_measurements = answer.has_values() || answer.late.is_some();
     let outcome = match result {
         Some(Ok(outcome)) if !has_measurements => outcome,
-        result => return end_failed_or_measured_try(result, answer, caller.options(), call),
+        result => return end_failed_or_measured_try(result, answer, caller.options(), call, start),
     };
 
-    // A message can arrive before the call that reads it starts.
-    let end = clock::now().max(call.start);
-    if call.trace.first_byte.get().is_some_and(|first_byte| first_byte < call.start) {
-        call.trace.first_byte.set(Some(call.start));
-    }
-
+    let end = call.end_of_response(start);
     let result = Ok((outcome, std::mem::take(&mut answer.reason)));
     TryResult { result, has_timed_out: false, end, values: Vec::new(), silence: None }
 }
@@ -590,17 +594,12 @@ fn end_failed_or_measured_try(
     answer: &mut Answer<'_>,
     options: CallOptions,
     call: &InFlight,
+    start: Instant,
 ) -> TryResult {
-    // The time that the protocol has spent on its own work is not the target's latency.
-    let start = call.start;
-    let without_overhead = |at: Instant| {
-        // Most protocols have none, and arithmetic on instants is not inlined.
-        let earlier =
-            if answer.own_time.is_zero() { Some(at) } else { at.checked_sub(answer.own_time) };
-        earlier.map_or(start, |earlier| earlier.max(start))
+    let end = match result {
+        Some(Ok(_)) => call.end_of_response(start),
+        Some(Err(_)) | None => clock::now(),
     };
-    let end = without_overhead(clock::now());
-    call.trace.first_byte.set(call.trace.first_byte.get().map(without_overhead));
     // `late` is the time from the arrival of the response until the generator noticed it.
     if let Some(late) = answer.late {
         call.run.recorder.borrow_mut().lag(late);
@@ -613,7 +612,7 @@ fn end_failed_or_measured_try(
     let values = answer.take_values();
     // `reason` is the server's reason for a rejection, or a detail for the message of a timeout.
     let result = result.unwrap_or_else(|| {
-        let limit = current_limit(options.timeout, first_byte_limit_of(options, call));
+        let limit = current_limit(options.timeout, first_byte_limit_of(options, call), &call.trace);
         let separator = if answer.reason.is_empty() { "" } else { "; " };
         let message = format!("no response within {limit:?}{separator}{}", answer.reason);
         let message = call.throttled_timeout_message(limit).unwrap_or(message);

@@ -11,6 +11,7 @@
 //!
 //! A *part* is a name within a step that has its own metrics.
 
+mod timing;
 mod waiting;
 
 use std::rc::Rc;

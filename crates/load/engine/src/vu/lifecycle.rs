@@ -136,8 +136,7 @@ fn run_vu(mut vu: impl Behavior, quota: Quota) -> impl Future<Output = VuExit> {
                 vu.publish();
             } else if run.lifecycle.has_clean_up {
                 // The iteration failed or was interrupted. The executor limits the cleanup's time.
-                // The latency of the cleanup's first request must not count from `intended`, the
-                // scheduled start of the iteration.
+                // The latency of the cleanup's first request must not include the iteration's wait.
                 vu.iteration.intended = None;
                 // `others` has the sessions of all protocols but HTTP.
                 vu.net.sessions.others.abandon_transactions(Ending::Unfinished);

@@ -13,12 +13,11 @@ use tokio::time::Sleep;
 /// The timeout that currently applies: the first-byte timeout counts only until that byte arrives.
 pub(crate) fn current_limit(
     whole: Duration,
-    first_byte_limit: Option<(Duration, &Trace)>,
+    first_byte_limit: Option<Duration>,
+    trace: &Trace,
 ) -> Duration {
     match first_byte_limit {
-        Some((first_byte_limit, trace)) if trace.first_byte.get().is_none() => {
-            whole.min(first_byte_limit)
-        }
+        Some(first_byte_limit) if trace.first_byte.get().is_none() => whole.min(first_byte_limit),
         Some(_) | None => whole,
     }
 }
@@ -50,7 +49,8 @@ impl Watchdog {
         &mut self,
         start: Instant,
         limit: Duration,
-        first_byte_limit: Option<(Duration, &Trace)>,
+        first_byte_limit: Option<Duration>,
+        trace: &Trace,
         mut work: Pin<&mut impl Future<Output = T>>,
     ) -> Option<T> {
         poll_fn(|cx| {
@@ -58,7 +58,10 @@ impl Watchdog {
                 return Poll::Ready(Some(result));
             }
 
-            let timeout = current_limit(limit, first_byte_limit);
+            // What the call has received so far does not end it.
+            trace.arrived_at.set(None);
+
+            let timeout = current_limit(limit, first_byte_limit, trace);
             let due = match &self.extension {
                 Some(extension) if extension.timeout == timeout => {
                     extension.link.unsaturated_since(start) + timeout

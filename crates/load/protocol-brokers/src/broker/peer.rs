@@ -466,6 +466,12 @@ impl<B: Broker> Peer<B> {
         }
     }
 
+    /// The kernel's time for the last input since the previous step.
+    pub(super) fn last_arrival(&self) -> Option<std::time::Instant> {
+        let state = self.state.borrow();
+        state.arrived_at.filter(|_| state.traffic.bytes_received > 0)
+    }
+
     /// Adds the bytes and the background retries since the previous step to the current one.
     pub(super) fn count_traffic(&self, trace: &Trace) {
         let traffic = std::mem::take(&mut self.state.borrow_mut().traffic);

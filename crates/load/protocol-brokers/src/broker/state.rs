@@ -59,6 +59,8 @@ pub(crate) struct ConnectionState {
     /// Reports arrivals, so that the gate can find the messages that never arrived. It is present
     /// from the first subscription on, if deliveries are tracked.
     listener: Option<DeliveryListener>,
+    /// The kernel's time for the last input that the background task has read.
+    pub(crate) arrived_at: Option<std::time::Instant>,
     /// Traffic since the last step.
     pub(crate) traffic: Traffic,
 
@@ -161,7 +163,7 @@ impl ConnectionState {
             protocol_violation("the broker sent a message without a subscription")
         })?;
 
-        delivery.arrived_at = clock::wall_micros();
+        delivery.arrived_at = clock::wall_micros_at(self.arrived_at.unwrap_or_else(clock::now));
         if let Some(listener) = &self.listener
             && let Some(stamp) = Stamp::find(&delivery.headers, self.run)
         {

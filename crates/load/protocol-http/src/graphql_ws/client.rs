@@ -92,9 +92,8 @@ impl Client {
             // after new input, or after progress in writing.
             self.connection.ensure_open()?;
             self.connection.changed().await;
-            if answer.trace.first_byte.get().is_none() {
-                answer.trace.first_byte.set(Some(clock::now()));
-            }
+            answer.trace.received_at(0, self.connection.arrived_at());
+            answer.trace.depends_on_others.set(true);
         };
 
         // `results` is `None` if nothing reads the body. The outcome is an error if there was no

@@ -86,7 +86,7 @@ pub(super) async fn resolve_method<'a>(
     let start = clock::now();
     let service = Box::pin(describe_service(client, method)).await?;
     // Reflection does not count toward the step's latency.
-    answer.own_time = clock::now() - start;
+    answer.trace.exclude(clock::now() - start);
     method.resolve(&service).map_err(protocol_violation)
 }
 

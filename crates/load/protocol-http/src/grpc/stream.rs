@@ -218,7 +218,8 @@ impl Stream {
             let message = self.decode(&framed).map_err(protocol_violation)?;
             if contains_text(message.as_bytes(), text) {
                 answer.reason.clear();
-                answer.trace.received(framed.len());
+                answer.trace.received_at(framed.len(), self.duplex.arrived_at());
+                answer.trace.depends_on_others.set(true);
                 answer.keep_message("", message.as_bytes());
                 return Ok(Outcome::Ok);
             }

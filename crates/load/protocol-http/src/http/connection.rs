@@ -165,7 +165,7 @@ impl Connection {
                 Ok(length @ 1..) => length,
                 ended => return Poll::Ready(Err(exchange.failure_in_head(ended.err()))),
             };
-            answer.trace.received(length);
+            self.note_received(length, answer);
             exchange.is_stale = false;
             exchange.read_head(&scratch.borrow()[..length], answer)?;
         }
@@ -211,6 +211,13 @@ impl Connection {
         Ok(())
     }
 
+    #[inline]
+    fn note_received(&self, length: usize, answer: &Answer<'_>) {
+        let arrived_at = self.stream.arrived_at();
+        answer.trace.received_at(length, arrived_at);
+        answer.kept.note_arrival(arrived_at);
+    }
+
     /// Reads the part of the body that did not arrive together with the head.
     #[inline(never)]
     fn poll_rest_of_body(
@@ -227,14 +234,21 @@ impl Connection {
             && exchange.response.status != 101
         {
             match ready!(self.poll_body(cx, &mut exchange.upload, scratch, answer))? {
-                None => break,
-                Some(0) if exchange.framing == Framing::UntilClose => break,
+                None => {
+                    answer.trace.arrived_at.set(None);
+                    break;
+                }
+                Some(0) if exchange.framing == Framing::UntilClose => {
+                    // The response ends with the close, and not with its last data.
+                    self.note_received(0, answer);
+                    break;
+                }
                 Some(0) => {
                     let message = "the connection was closed before the end of the response";
                     return Poll::Ready(Err(Failure::new(Outcome::Reset, message)));
                 }
                 Some(length) => {
-                    answer.trace.received(length);
+                    self.note_received(length, answer);
                     exchange.read_body(&scratch.borrow()[..length], answer)?;
                 }
             }

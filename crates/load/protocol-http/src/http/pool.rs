@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use hyperscale_net::Origin;
+use hyperscale_protocol::Trace;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::http::connection_set::ConnectionSet;
@@ -26,8 +27,15 @@ impl Pool {
 
     /// Waits for the right to use an HTTP/1.1 connection. The semaphores are never closed, so the
     /// result is never `None`.
-    pub(super) async fn permit(&self, origin: &Rc<Origin>) -> Option<OwnedSemaphorePermit> {
-        self.permits_of(origin).acquire_owned().await.ok()
+    pub(super) async fn permit(
+        &self,
+        origin: &Rc<Origin>,
+        trace: &Trace,
+    ) -> Option<OwnedSemaphorePermit> {
+        let permits = self.permits_of(origin);
+        // A connection becomes free only when the thread has read its response.
+        trace.depends_on_others.set(permits.available_permits() == 0);
+        permits.acquire_owned().await.ok()
     }
 
     fn permits_of(&self, origin: &Rc<Origin>) -> Arc<Semaphore> {

@@ -394,7 +394,7 @@ async fn exchange(
         response
     } else {
         let _permit = match &http.pool {
-            Some(pool) => pool.permit(&prepared.origin).await,
+            Some(pool) => pool.permit(&prepared.origin, answer.trace).await,
             None => None,
         };
         held = held.or_else(|| session.connections(http).take_http1(prepared));

@@ -110,6 +110,8 @@ impl<'a> Upload<'a> {
         self.state = State::Sent;
         // This ends the sending phase in the timings that scripts see.
         trace.sent_at.set(Some(clock::now()));
+        // An early response has not ended the exchange.
+        trace.arrived_at.set(None);
         Poll::Ready(true)
     }
 }

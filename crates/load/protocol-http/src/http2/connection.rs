@@ -104,6 +104,7 @@ impl Connection {
         drop(exchange);
 
         let state = self.state.borrow();
+        answer.trace.depends_on_others.set(!was_idle || !state.streams.is_empty());
         let is_lost = reply.is_err() && matches!(state.end_reason, Some(EndReason::Closed(_)));
         if is_lost && was_idle && answer.trace.first_byte.get().is_none() {
             self.lifetime.note_loss(answer.trace);
@@ -180,6 +181,7 @@ fn drive_io(
             }
             Poll::Ready(Ok(())) => {
                 state.liveness.note_input();
+                state.arrived_at = transport.arrived_at();
                 // This passes the frames to their streams, and wakes the VUs that can continue.
                 if let Err(reason) = state.receive(buffer.filled()) {
                     return Poll::Ready(reason);
@@ -192,6 +194,7 @@ fn drive_io(
 /// Writes as much of the pending output as the transport accepts.
 fn write_frames(state: &mut State, cx: &mut Context<'_>, transport: &mut Transport) {
     if !state.has_write_error {
+        state.note_writing();
         // This is needed even without new frames: TLS may still hold the end of earlier ones.
         let mut unwritten = &state.out[state.written..];
         let sent = transport.poll_send(cx, &mut unwritten);

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
+use std::time::Instant;
 
 use hyperscale_net::Failure;
 use hyperscale_protocol::{Answer, Keep, Pace};
@@ -86,6 +87,11 @@ impl Duplex {
     /// Whether bytes have arrived that [`Self::poll_part`] has not returned.
     pub(crate) fn has_unread_bytes(&self) -> bool {
         self.with_stream(|stream| Some(stream.kept.body.len() > self.read_offset)) == Some(true)
+    }
+
+    /// The kernel's time for the latest bytes of the response.
+    pub(crate) fn arrived_at(&self) -> Option<Instant> {
+        self.with_stream(|stream| stream.arrived_at)
     }
 
     /// `None` unless the stream has failed.

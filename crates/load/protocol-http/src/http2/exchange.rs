@@ -35,6 +35,14 @@ impl<S: Deref<Target = RefCell<State>>> Exchange<S> {
             return Poll::Ready(Err(Failure::new(Outcome::Reset, message)));
         };
 
+        // Other VUs may have run before the I/O task had its turn. A duplex stream gets here only
+        // at its end, in a later call.
+        if let Some(written_at) = stream.written_at.take()
+            && !stream.is_duplex
+        {
+            answer.trace.exclude(written_at - stream.queued_at);
+            answer.trace.begin_sending(|| written_at);
+        }
         // This is recorded before the end, so that a request that times out has it too.
         if let Some(at) = stream.first_byte {
             answer.trace.set_first_byte(Some(at));
@@ -46,7 +54,7 @@ impl<S: Deref<Target = RefCell<State>>> Exchange<S> {
 
         let bytes = usize::try_from(std::mem::take(&mut stream.bytes_in)).unwrap_or(usize::MAX);
         if bytes > 0 {
-            answer.trace.received(bytes);
+            answer.trace.received_at(bytes, stream.arrived_at);
         }
         // The whole body was counted as sent when the stream started. Bytes that still waited for
         // flow control at its end never left, so they are subtracted.

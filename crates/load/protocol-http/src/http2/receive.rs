@@ -119,6 +119,7 @@ impl State {
         if !stream.has_head {
             return Err(EndReason::ProtocolError("a body without headers"));
         }
+        stream.arrived_at = self.arrived_at;
         stream.bytes_in += (FRAME_HEADER_BYTES + payload.len()) as u64;
         // This stores only as much as the step keeps, but any event parser sees all bytes.
         stream.store_body(body);
@@ -185,7 +186,10 @@ impl State {
     /// Handles a complete header block. The decoder must see the block even if its stream is gone,
     /// because all streams share one HPACK table.
     fn on_header_block(&mut self, id: u32, flags: u8, block: &[u8]) -> Result<(), EndReason> {
-        let stream = self.streams.get_mut(&id);
+        let mut stream = self.streams.get_mut(&id);
+        if let Some(stream) = &mut stream {
+            stream.arrived_at = self.arrived_at;
+        }
         let keep = stream.as_ref().map_or(Keep::Nothing, |stream| stream.keep);
 
         // Under load, a block often equals the previous one. Decoding is skipped if only its status

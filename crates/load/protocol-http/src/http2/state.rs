@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 use std::rc::Rc;
 use std::task::Waker;
+use std::time::Instant;
 
 use hyperscale_net::clock;
 use hyperscale_protocol::{Keep, KeptResponse, Pace};
@@ -34,6 +35,10 @@ pub(super) struct State {
     /// The start of a received frame whose end has not arrived.
     pub(super) partial_frame: Vec<u8>,
     pub(super) next_id: u32,
+    /// The streams from this one on have started since the I/O task last wrote.
+    first_unwritten_id: u32,
+    /// The kernel's time for the bytes that are being handled.
+    pub(super) arrived_at: Option<Instant>,
     /// Streams by ID. A stream stays here after its end, until its VU has collected the result.
     pub(super) streams: HashMap<u32, Stream, BuildHasherDefault<IdHasher>>,
     /// Requests that wait because the server allows no further stream.
@@ -72,6 +77,8 @@ impl State {
             written: 0,
             partial_frame: Vec::new(),
             next_id: 1,
+            first_unwritten_id: 1,
+            arrived_at: None,
             streams: HashMap::default(),
             waiting: Queue::default(),
             io_task: None,
@@ -97,6 +104,21 @@ impl State {
         if let Some(waker) = self.io_task.take() {
             waker.wake();
         }
+    }
+
+    /// Notes that the I/O task is about to write the requests that have started since its last turn.
+    pub(super) fn note_writing(&mut self) {
+        if self.first_unwritten_id == self.next_id {
+            return;
+        }
+
+        let now = clock::now();
+        for id in (self.first_unwritten_id..self.next_id).step_by(2) {
+            if let Some(stream) = self.streams.get_mut(&id) {
+                stream.written_at = Some(now);
+            }
+        }
+        self.first_unwritten_id = self.next_id;
     }
 
     /// Starts a stream. Its response is stored in `kept`, as far as `keep` asks for that.
@@ -237,6 +259,10 @@ impl State {
     /// Gives a stream its result, without notifying the server.
     pub(super) fn end_stream(&mut self, id: u32, result: Result<(), EndReason>) {
         if let Some(stream) = self.streams.get_mut(&id) {
+            // A failure of the connection has no frame in the stream.
+            if result.is_err() && stream.result.is_none() {
+                stream.arrived_at = None;
+            }
             stream.end(result);
         }
     }

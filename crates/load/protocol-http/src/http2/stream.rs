@@ -31,7 +31,13 @@ pub(super) struct Stream {
     content_length: Option<u64>,
     /// The time at which the body was sent completely, if flow control delayed it.
     pub(super) sent_at: Option<Instant>,
+    /// When the request was ready to be written.
+    pub(super) queued_at: Instant,
+    /// When the I/O task began to write it, until its VU has taken note of that.
+    pub(super) written_at: Option<Instant>,
     pub(super) first_byte: Option<Instant>,
+    /// The kernel's time for the read that had its latest frame.
+    pub(super) arrived_at: Option<Instant>,
     /// Received bytes, including frame headers.
     pub(super) bytes_in: u64,
     /// `None` until the stream ends.
@@ -75,7 +81,10 @@ impl Stream {
             is_head_request: request.fields.first().is_some_and(|(_, method)| method == b"HEAD"),
             content_length: None,
             sent_at: None,
+            queued_at: clock::now(),
+            written_at: None,
             first_byte: None,
+            arrived_at: None,
             bytes_in: 0,
             result: None,
             body: (!request.body.is_empty()).then(|| PendingBody {
@@ -109,7 +118,7 @@ impl Stream {
     ) {
         self.bytes_in += (FRAME_HEADER_BYTES + block_bytes) as u64;
         if self.first_byte.is_none() {
-            self.first_byte = Some(clock::now());
+            self.first_byte = Some(self.arrived_at.unwrap_or_else(clock::now));
         }
 
         // Trailers never change the status, even if they contain one.
@@ -148,6 +157,7 @@ impl Stream {
     /// Counts a piece of the response body, and stores as much of it as the step keeps.
     pub(super) fn store_body(&mut self, bytes: &[u8]) {
         let limit = self.keep.limit(self.reply.response.status);
+        self.kept.note_arrival(self.arrived_at);
         self.kept.add(limit, bytes);
         if let Some(pace) = &self.pace
             && !bytes.is_empty()

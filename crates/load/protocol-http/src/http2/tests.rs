@@ -104,7 +104,7 @@ async fn the_end_of_an_upload_to_a_slow_server_does_not_stay_in_the_tls_buffer()
     let (dialed, mut server) = tokio::join!(dialer.dial(&origin, &[]), accepted);
     let (transport, _) = dialed.unwrap();
     let Transport::Tls(tls) = &transport else { panic!("no TLS") };
-    rustix::net::sockopt::set_socket_send_buffer_size(tls.socket(), 4_096).unwrap();
+    rustix::net::sockopt::set_socket_send_buffer_size(tls.socket().as_ref(), 4_096).unwrap();
     let connection = Connection::new(
         transport,
         &Rc::new(RefCell::new(vec![0; 1_024].into())),

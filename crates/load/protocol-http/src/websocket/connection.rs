@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use std::io;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hyperscale_net::{Failure, clock};
 use hyperscale_protocol::spec::MetricSpec;
@@ -188,6 +188,11 @@ impl WebSocketConnection {
         self.shared.changed.notified()
     }
 
+    /// The kernel's time for the latest input.
+    pub(crate) fn arrived_at(&self) -> Option<Instant> {
+        self.shared.socket.borrow().inbox.arrived_at
+    }
+
     /// The sequence number that the next incoming message will get.
     pub(crate) fn next_sequence(&self) -> u64 {
         self.shared.socket.borrow().inbox.next_sequence
@@ -223,6 +228,7 @@ impl WebSocketConnection {
                 answer.reason.clear();
                 // If the message arrived before the step began, the engine uses the start instead.
                 answer.trace.set_first_byte(Some(at));
+                answer.trace.received_message_at(Some(at));
                 return Ok(message);
             }
 

@@ -92,6 +92,8 @@ pub(super) struct Inbox {
     pub(super) received_bytes: usize,
     /// The times that stamped messages took, in seconds.
     deliveries: Vec<f64>,
+    /// The kernel's time for the bytes that are being handled.
+    pub(super) arrived_at: Option<Instant>,
     /// In microseconds since 1970.
     opened_at: u64,
     /// The sender ID in this VU's own stamps, once it has sent one.
@@ -157,7 +159,8 @@ impl Inbox {
 
             stamps.listener.note_arrival(MessageId::new(sender, sent_at));
             if self.deliveries.len() < DELIVERIES_MAX {
-                let took = Duration::from_micros(clock::wall_micros().saturating_sub(sent_at));
+                let arrived_at = clock::wall_micros_at(self.arrived_at.unwrap_or_else(clock::now));
+                let took = Duration::from_micros(arrived_at.saturating_sub(sent_at));
                 self.deliveries.push(took.as_secs_f64());
             }
         }
@@ -186,7 +189,7 @@ impl Inbox {
         self.bytes += message.data.len();
         self.messages.push_back(Arrival {
             sequence: self.next_sequence,
-            at: clock::now(),
+            at: self.arrived_at.unwrap_or_else(clock::now),
             message,
         });
         self.next_sequence += 1;

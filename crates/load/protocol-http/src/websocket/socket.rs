@@ -151,6 +151,7 @@ impl Socket {
             match ready!(stream.poll_read_shared(cx, &core.shared.scratch)) {
                 Ok(0) => break,
                 Ok(read) => {
+                    self.inbox.arrived_at = stream.arrived_at();
                     let bytes = core.shared.scratch.borrow();
                     if let Some(end) = self.receive(core, &bytes[..read]) {
                         return Poll::Ready(end);
@@ -311,7 +312,7 @@ mod tests {
             scratch,
             late: Default::default(),
         });
-        let mut socket = Socket::new(Stream::Tcp(stream), Reader::default(), None);
+        let mut socket = Socket::new(Stream::Tcp(stream.into()), Reader::default(), None);
 
         let end = std::future::poll_fn(|cx| socket.poll(&core, cx)).await;
 

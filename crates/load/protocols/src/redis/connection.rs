@@ -328,7 +328,7 @@ impl Connection {
                 let message = "the connection was closed before the end of the reply";
                 return Err(Failure::new(Outcome::Reset, message));
             }
-            trace.received(length);
+            trace.received_at(length, self.stream.arrived_at());
             self.received.extend_from_slice(&shared.scratch.borrow()[..length]);
         }
 

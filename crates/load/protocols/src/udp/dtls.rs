@@ -52,7 +52,7 @@ impl Sessions {
                 // UDP has no connect phase, so all of the time belongs to the handshake.
                 answer
                     .trace
-                    .opened(ConnectTimings { connect: Duration::ZERO, tls: Some(handshake) });
+                    .opened(ConnectTimings { tls: Some(handshake), ..ConnectTimings::default() });
                 OpenSession { origin: call.origin.clone(), psk: call.psk.clone(), dtls }
             }
         };

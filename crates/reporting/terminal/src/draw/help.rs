@@ -15,8 +15,8 @@ const GENERAL_HELP: &[&str] = &[
     " + -      raises or lowers the load by 10 % of its maximum",
     " ?        shows this help; Esc goes back to the steps",
     "",
-    " Latency counts from the planned start of a request, so it includes waiting for",
-    " a free VU or a busy generator. * marks percentiles of fewer than 100 requests.",
+    " Latency counts from the start of a request, so it includes connecting and",
+    " retries. * marks percentiles of fewer than 100 requests.",
 ];
 
 pub(super) fn help_panel(interrupt: Interrupt) -> Vec<Line<'static>> {

@@ -29,19 +29,15 @@ impl Vu {
             Quota::Assigned => {
                 // An arrival rate assigns the start, and has already made its draw.
                 let Some(start) = self.control.next_start().await else { return false };
-                let now = clock::now();
                 // A queued start has waited for the previous iteration of its recorded session.
                 // That wait is latency, and the executor has recorded the lag before it.
-                if !start.was_queued {
-                    run.recorder.borrow_mut().lag(now.saturating_duration_since(start.due));
+                self.iteration.intended = start.queued_at;
+                if start.queued_at.is_none() {
+                    let lag = clock::now().saturating_duration_since(start.due);
+                    run.recorder.borrow_mut().lag(lag);
                 }
                 self.position.continues_session = start.continues_session;
                 self.begin_turn();
-
-                // The time that a new VU needs for its setup is lag, not latency.
-                let is_new = self.begun == 0 && run.lifecycle.has_start;
-                // The latency of the iteration's first request counts from `intended`.
-                self.iteration.intended = Some(if is_new { now } else { start.intended });
                 (start.number, start.draw)
             }
             Quota::Unlimited | Quota::Each(_) | Quota::Shared => {

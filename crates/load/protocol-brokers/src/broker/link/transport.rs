@@ -93,6 +93,7 @@ impl Transport {
                 Poll::Ready(0) => return Err(closed()),
                 Poll::Ready(length) => {
                     state.traffic.bytes_received += length;
+                    state.arrived_at = wire.stream.arrived_at();
                     wire.input.extend_from_slice(&self.shared.scratch.borrow()[..length]);
                 }
             }

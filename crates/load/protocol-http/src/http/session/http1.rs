@@ -1,6 +1,6 @@
 //! Sends a request over HTTP/1.1, resends it if its connection was stale, and ends the connection.
 
-use hyperscale_net::{Failure, FailureKind, Traffic, VuNetwork};
+use hyperscale_net::{Failure, FailureKind, Traffic, VuNetwork, clock};
 use hyperscale_protocol::{Answer, cold_future};
 
 use super::{HttpClient, Session, discard_events, record_resend};
@@ -100,6 +100,8 @@ pub(super) async fn exchange_http1(
             Some(connection) => connection,
             None => Box::pin(open(http, network, prepared, answer)).await?,
         };
+
+        answer.trace.begin_sending(clock::now);
 
         // A server that knows of the last request frees its resources right after the response.
         let announces_close = connection.lifetime.is_next_request_last()

@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use hyperscale_net::{Dialer, Failure, Origin, Stream, Tickets, Verify};
+use hyperscale_net::{Dialer, Failure, Origin, Stream, Tickets, clock};
 use hyperscale_protocol::BackgroundTask;
 use hyperscale_protocol::wire::{closed, protocol_violation};
 use suppaftp::tokio::{AsyncRustlsStream, AsyncTlsConnector};
@@ -15,17 +15,18 @@ use suppaftp::{FtpError, FtpResult};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 
+/// If the call is cancelled, the result is dropped, which closes its connection.
 #[derive(Debug)]
 enum DialRequest {
     /// Open a data connection to this port.
-    Dial(u16),
+    Dial(u16, oneshot::Sender<TcpStream>),
     /// Start TLS on a control or data connection.
-    Secure(TcpStream),
+    Secure(TcpStream, oneshot::Sender<AsyncRustlsStream>),
 }
 
 /// The `Send` handle that the library's callbacks use.
 #[derive(Debug, Clone)]
-pub(super) struct DialHandle(mpsc::Sender<(DialRequest, oneshot::Sender<Stream>)>);
+pub(super) struct DialHandle(mpsc::Sender<DialRequest>);
 
 /// Results that cannot be passed through the library.
 #[derive(Default)]
@@ -57,33 +58,29 @@ pub(super) fn start(
     let task = BackgroundTask::new(async move {
         // Servers demand that data connections resume the TLS session of the control connection.
         let tickets = Tickets::default();
-        while let Some((request, reply_to)) = requests.recv().await {
-            let stream = match request {
-                DialRequest::Dial(port) => {
+        while let Some(request) = requests.recv().await {
+            let served = match request {
+                DialRequest::Dial(port, reply_to) => {
                     // The client uses the flag to tell a refused `EPSV` from a refused transfer.
                     state.has_dialed.set(true);
                     // Both addresses are reused, because a name may resolve to several servers, and
                     // a test may send from several addresses.
-                    dialer.dial_same_peer(&origin.host, port, local.ip(), peer.ip()).await
+                    let dialed = dialer.dial_same_peer(&origin.host, port, local.ip(), peer.ip());
+                    dialed.await.and_then(into_tcp).map(|stream| drop(reply_to.send(stream)))
                 }
-                DialRequest::Secure(stream) => {
-                    let stream = Stream::Tcp(stream);
-                    // The test's `tls.insecure` turns verification off even with `Verify::Always`.
-                    let secured =
-                        dialer.upgrade(stream, &origin.host, Some(&tickets), Verify::Always);
-                    secured.await.map(|(stream, duration)| {
+                DialRequest::Secure(stream, reply_to) => {
+                    let start = clock::now();
+                    dialer.upgrade_socket(stream, &origin, &tickets).await.map(|stream| {
                         // After the login, the client reports this as the step's TLS time.
-                        state.handshake.set(duration);
-                        stream
+                        state.handshake.set(Some(clock::now() - start));
+                        drop(reply_to.send(stream.into()));
                     })
                 }
             };
 
-            match stream {
-                // If the call was cancelled, this closes the stream.
-                Ok(stream) => drop(reply_to.send(stream)),
-                // The handle notices the failure when `reply_to` is dropped.
-                Err(failure) => state.failure.set(Some(failure)),
+            // The handle notices the failure, because `reply_to` is dropped.
+            if let Err(failure) = served {
+                state.failure.set(Some(failure));
             }
         }
     });
@@ -93,7 +90,7 @@ pub(super) fn start(
 /// Unwraps the plain socket, which is the only kind of stream that the library accepts.
 pub(super) fn into_tcp(stream: Stream) -> Result<TcpStream, Failure> {
     match stream {
-        Stream::Tcp(stream) => Ok(stream),
+        Stream::Tcp(socket) => Ok(socket.into_inner()),
         Stream::Tls(_) => Err(protocol_violation("TLS has begun already")),
         Stream::Layered(_) => Err(protocol_violation("FTP does not support a bandwidth limit")),
     }
@@ -105,17 +102,17 @@ fn placeholder_error() -> FtpError {
 }
 
 impl DialHandle {
-    async fn submit(&self, request: DialRequest) -> Option<Stream> {
-        let (sender, stream) = oneshot::channel();
-        self.0.try_send((request, sender)).ok()?;
-        stream.await.ok()
+    async fn submit<T>(
+        &self,
+        request: impl FnOnce(oneshot::Sender<T>) -> DialRequest,
+    ) -> FtpResult<T> {
+        let (reply_to, reply) = oneshot::channel();
+        self.0.try_send(request(reply_to)).map_err(|_stopped| placeholder_error())?;
+        reply.await.map_err(|_failed| placeholder_error())
     }
 
     pub(super) async fn dial(self, port: u16) -> FtpResult<TcpStream> {
-        match self.submit(DialRequest::Dial(port)).await {
-            Some(Stream::Tcp(stream)) => Ok(stream),
-            _ => Err(placeholder_error()),
-        }
+        self.submit(|reply_to| DialRequest::Dial(port, reply_to)).await
     }
 }
 
@@ -127,11 +124,6 @@ impl AsyncTlsConnector for DialHandle {
         _host: &'b str,
         stream: TcpStream,
     ) -> Pin<Box<dyn Future<Output = FtpResult<AsyncRustlsStream>> + Send + 'f>> {
-        Box::pin(async {
-            match self.submit(DialRequest::Secure(stream)).await {
-                Some(Stream::Tls(stream)) => Ok(stream.into_inner().into_inner().into()),
-                _ => Err(placeholder_error()),
-            }
-        })
+        Box::pin(self.submit(|reply_to| DialRequest::Secure(stream, reply_to)))
     }
 }
