@@ -352,6 +352,9 @@ workflows:
 
         let affects = |plan| GeneratorSaturation::default().affects_results(plan, &stats);
 
+        let exact = GeneratorSaturation { has_exact_latencies: true, ..Default::default() };
+
         assert!(affects(&result.plan) && !affects(&looping));
+        assert!(!exact.affects_results(&result.plan, &stats), "the kernel has timed the responses");
     }
 }

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 
 from .case import REQUESTS_BEFORE_GOAWAY, Case, Limits, Reuse, Setup
-from .clients import Client, Run
+from .clients import Run
 from .comparison import MARGIN_SECONDS, is_left_over
 from .connections import Closer, Connection
 

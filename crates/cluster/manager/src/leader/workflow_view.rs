@@ -142,10 +142,8 @@ impl<'a> WorkflowView<'a> {
     }
 
     fn script_call(&self) -> Option<&ScriptStep> {
-        match &self.planned.steps.first()?.action {
-            Action::Script(call) => Some(call),
-            _ => None,
-        }
+        let Action::Script(call) = &self.planned.steps.first()?.action else { return None };
+        Some(call)
     }
 
     /// Whether it is time to prepare the workflow.

@@ -39,7 +39,8 @@ class Client:
     def exchange(self, call: Call, adapter: Any, request: Any, timeout: Any, verify: Any, is_direct: bool) -> Any:
         """The response; None if the engine has sent nothing."""
         sender = self.sender
-        seat, parts = sender.seat_for(call, request.url), direct.plain_parts(request.url) or direct.parts_of(request.url)
+        seat = sender.seat_for(call, request.url)
+        parts = direct.plain_parts(request.url) or direct.parts_of(request.url)
         if not (seat and parts):
             return None
         if reason := self.fast_path.reason_against_engine(adapter, request):

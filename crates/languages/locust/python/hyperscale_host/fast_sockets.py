@@ -142,7 +142,7 @@ def note_tls_settings() -> None:
         elif factory is verifying_factory and not is_insecure:
             pool._hyperscale_verify = pool.default_options["ca_certs"]
 
-    SSLConnectionPool.__init__ = initialize_noted  # type: ignore[method-assign]
+    SSLConnectionPool.__init__ = initialize_noted  # type: ignore[assignment]
 
 
 def install(sender: Sender, reason_against_engine: Callable[[], str | None]) -> None:

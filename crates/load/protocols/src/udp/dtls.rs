@@ -1,7 +1,5 @@
 //! Datagrams over DTLS sessions.
 
-use std::time::Duration;
-
 use hyperscale_model::Outcome;
 use hyperscale_net::{ConnectTimings, Dtls, Failure, Origin, Psk};
 use hyperscale_protocol::{Answer, Shared};
