@@ -237,7 +237,7 @@ pub(super) fn parse(
             let offset = left.offset + name.len() + ".".len();
             named_aggregate(&subject, Token { offset, text })?
         }
-        None if is_of_server => servers::default_aggregate(op),
+        None if is_of_server => servers::default_aggregate(op, right)?,
         None => default_aggregate(&subject, left)?,
     };
     if is_of_server && Measure::named(&subject.name).is_none() {

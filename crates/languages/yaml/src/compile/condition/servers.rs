@@ -33,13 +33,22 @@ pub(super) fn subject(name: &str, may_be_published: bool) -> Option<Subject> {
     })
 }
 
-/// Without an aggregate, each value must pass.
-pub(super) const fn default_aggregate(op: Comparison) -> Aggregate {
+/// Without an aggregate, each value must pass. One extreme proves that for an equality only if the
+/// limit lies at an end of the range.
+pub(super) fn default_aggregate(
+    op: Comparison,
+    limit: Token<'_>,
+) -> Result<Aggregate, ConditionError> {
+    let is_zero = limit.text.chars().filter(char::is_ascii_digit).all(|digit| digit == '0');
     match op {
-        Comparison::Greater | Comparison::GreaterEqual => Aggregate::Min,
-        Comparison::Less | Comparison::LessEqual | Comparison::Equal | Comparison::NotEqual => {
-            Aggregate::Max
-        }
+        Comparison::Greater | Comparison::GreaterEqual => Ok(Aggregate::Min),
+        Comparison::Less | Comparison::LessEqual => Ok(Aggregate::Max),
+        Comparison::Equal if is_zero => Ok(Aggregate::Max),
+        Comparison::Equal if limit.text == "100%" => Ok(Aggregate::Min),
+        Comparison::NotEqual if is_zero => Ok(Aggregate::Min),
+        Comparison::Equal | Comparison::NotEqual => Err(limit
+            .error("a server's metric needs an aggregate for this comparison".to_owned())
+            .note("add `.min`, `.max`, or `.last` to its name, or use `>=` and `<=`".to_owned())),
     }
 }
 
@@ -56,4 +65,19 @@ pub(super) fn limit_in_any_unit(token: Token<'_>) -> Result<(f64, Unit), Conditi
 
     let plain = parse_in_unit(token, &Unit::NONE).map(|number| (number, Unit::NONE));
     plain.or_else(|error| units.into_iter().find_map(in_unit).ok_or(error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_equality_without_an_aggregate_covers_each_value_or_is_refused() {
+        let aggregate = |op, text| default_aggregate(op, Token { offset: 0, text }).ok();
+
+        assert_eq!(aggregate(Comparison::Equal, "0/s"), Some(Aggregate::Max));
+        assert_eq!(aggregate(Comparison::Equal, "100%"), Some(Aggregate::Min));
+        assert_eq!(aggregate(Comparison::NotEqual, "0"), Some(Aggregate::Min));
+        assert_eq!(aggregate(Comparison::Equal, "3"), None);
+    }
 }
