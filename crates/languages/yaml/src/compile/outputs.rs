@@ -57,6 +57,11 @@ impl Compiler<'_> {
                 let placeholder = format!("${{secrets.{name}}}");
                 scalar.text = scalar.text.replace(&placeholder, &marker(name)).into();
             }
+            if scalar.text.contains("${secrets.") {
+                let message = "this secret is not declared; add it under `secrets`";
+                self.collector.push(Draft::error(node.span, message).link("secrets"));
+                return None;
+            }
         }
 
         let mut destination = self.read(Some(&node), Consts::text)?;
