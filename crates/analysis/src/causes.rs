@@ -4,24 +4,27 @@
 //! fill up together: requests that wait for a lock hold their connections, and then their threads. So
 //! only the deepest one is named, and a pool only if the load alone explains that it is full.
 //!
-//! `resources` and `statements` compare the largest incident, here called the *rise*, with the normal
+//! `resources`, `sessions`, and `statements` compare the largest incident, here called the *rise*, with the normal
 //! time before it. Without one, they look at the whole load. `leaks` looks at steady load instead.
 
 #![expect(clippy::cast_precision_loss, reason = "counts stay below 2^53")]
 
 mod leaks;
 mod resources;
+mod sessions;
 mod statements;
 #[cfg(test)]
 mod tests;
+mod unobserved;
 
 use std::ops::Range;
 
 use hyperscale_metrics::{Measure, ObservedServer, Scraped, ServerSeries, TargetMetrics};
 use hyperscale_results::{
-    Cause, CauseKind, JobResult, PeriodStats, SeriesPoint, moment, server_in_words,
+    Cause, CauseKind, JobResult, PeriodStats, SeriesPoint, moment, pluralize, server_in_words,
 };
 
+pub(crate) use self::unobserved::unobserved_layers;
 use crate::server_statistics::load_time;
 use crate::statistics::median;
 
@@ -137,7 +140,11 @@ impl<'a> Evidence<'a> {
         if let Some(statement) = self.heavy_statement() {
             return [statement].into_iter().chain(hardware).collect();
         }
-        let outer = || self.slow_dependency().or_else(|| self.full_pool()).or_else(|| self.queue());
+        let outer = || {
+            (self.slow_dependency().or_else(|| self.full_pool()))
+                .or_else(|| self.queue())
+                .or_else(|| self.capped_sessions())
+        };
         Vec::from_iter(hardware.or_else(outer))
     }
 
@@ -186,4 +193,10 @@ fn place_in_words(server: &ObservedServer, series: &ServerSeries) -> String {
     let software = server.software.as_deref().filter(|software| *software != server.name);
     let details = [software, series.part()].into_iter().flatten().collect::<Vec<_>>();
     server_in_words(&server.name, (!details.is_empty()).then(|| details.join(", ")).as_deref())
+}
+
+/// A mean as a whole number of things.
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it saturates")]
+fn count_of(mean: f64, thing: &str) -> String {
+    pluralize(mean.round() as u64, thing)
 }

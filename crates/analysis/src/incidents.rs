@@ -38,7 +38,7 @@ use hyperscale_wording::finding;
 use self::grouping::{Recurrence, find_recurrences};
 use self::track::{Measure, Track, latency_percentile};
 use self::trouble::find_troubles;
-use crate::causes::find_causes;
+use crate::causes::{find_causes, unobserved_layers};
 use crate::server_statistics::load_time;
 
 /// The number of incidents that get a claim.
@@ -93,6 +93,7 @@ impl Findings {
         claims.extend(
             self.causes.iter().filter(|cause| !is_told(cause)).cloned().map(Claim::of_cause),
         );
+        claims.extend(self.blind_spots(result));
         if !others.is_empty() {
             claims.push(Claim::MoreIncidents { count: others.len() as u64 });
         }
@@ -100,6 +101,15 @@ impl Findings {
             claims.extend(clue::steady_server_time(result, series));
         }
         claims
+    }
+
+    /// What the test has not observed, if its servers do not explain the largest incident.
+    fn blind_spots(&self, result: &JobResult) -> Option<Claim> {
+        let clue = &self.incidents.first()?.clue;
+        let is_explained = matches!(clue, Some(Clue::Generator { .. } | Clue::Timings { .. }))
+            || self.causes.iter().any(Cause::is_bottleneck);
+        let layers = unobserved_layers(result.target_metrics.as_ref()?);
+        (!is_explained && !layers.is_empty()).then_some(Claim::Unobserved { layers })
     }
 }
 

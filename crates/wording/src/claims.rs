@@ -2,8 +2,8 @@
 
 use hyperscale_model::Outcome;
 use hyperscale_results::{
-    Claim, Clue, MainFailure, MetricChange, Phase, TimingChange, bytes, decimal, pluralize, share,
-    us,
+    Claim, Clue, Layer, MainFailure, MetricChange, Phase, TimingChange, bytes, decimal, pluralize,
+    share, us,
 };
 
 use crate::capacity::exact_rate;
@@ -18,6 +18,10 @@ pub fn finding(claim: &Claim, load_started_ms: u64) -> String {
             format!("The charts of the steps show {}.", pluralize(*count, "smaller incident"))
         }
         Claim::Clue { clue } => clue_text(clue),
+        Claim::Unobserved { layers } => {
+            let names: Vec<&str> = layers.iter().copied().map(layer_name).collect();
+            format!("No observed server shows a cause. Not observed: {}.", names.join(", "))
+        }
         Claim::ServerTime { step, mean_us, timings } => server_time(step, *mean_us, timings),
         Claim::TrialFailures { trial_rate, step, rate, failure } => format!(
             "At {}, {} of the requests of `{step}` failed, {}.",
@@ -95,6 +99,17 @@ const fn failure_name(outcome: Outcome) -> &'static str {
         Outcome::Protocol => "protocol errors",
         Outcome::Rejected => "error responses",
         Outcome::Ok | Outcome::Cancelled => "no error",
+    }
+}
+
+const fn layer_name(layer: Layer) -> &'static str {
+    match layer {
+        Layer::Hosts => "the hosts",
+        Layer::Processes => "the application's CPU",
+        Layer::Workers => "its workers",
+        Layer::Pools => "its connection pools",
+        Layer::Database => "its SQL statements and locks",
+        Layer::Dependencies => "its calls to other services",
     }
 }
 

@@ -64,7 +64,7 @@ const POOL_LIMITS: [Limit; 5] = [
     ),
     limit(Measure::Files, 0.95, "{} had as many open files as it may have", "their usage"),
     limit(Measure::Pool, 0.95, "the connection pool of {} was exhausted", "its usage"),
-    limit(Measure::Workers, 0.95, "all worker threads of {} were busy", "their usage"),
+    limit(Measure::Workers, 0.95, "all workers of {} were busy", "their usage"),
 ];
 
 impl Evidence<'_> {
@@ -86,15 +86,21 @@ impl Evidence<'_> {
     }
 
     pub(super) fn full_pool(&self) -> Option<Cause> {
-        let is_explained_by_load = |_: &ObservedServer, series: &ServerSeries| {
-            let Some(normal) = &self.normal else { return true };
-            let growth = self.strained.throughput / normal.throughput.max(1e-3);
-            series.measure() == Some(Measure::ConnectionsRefused)
-                || normal
-                    .mean(series)
-                    .is_none_or(|usage| usage * growth.max(1.0) >= EXPLAINED_USAGE_MIN)
+        let is_limit = |server: &ObservedServer, series: &ServerSeries| {
+            let normal_usage = self.normal.as_ref().and_then(|normal| normal.mean(series));
+            let is_explained = series.measure() == Some(Measure::ConnectionsRefused)
+                || normal_usage.is_none_or(|usage| self.does_load_fill(usage));
+            // A full pool for which no request waits, as with PgBouncer's sessions, is just large enough.
+            is_explained && self.waiting_for(server, series).is_none_or(|waiting| waiting > 0.0)
         };
-        POOL_LIMITS.iter().find_map(|limit| self.fullest(limit, is_explained_by_load))
+        POOL_LIMITS.iter().find_map(|limit| self.fullest(limit, is_limit))
+    }
+
+    /// Whether the throughput of the rise alone explains that a pool with this normal usage is full.
+    pub(super) fn does_load_fill(&self, normal_usage: f64) -> bool {
+        let normal_throughput = self.normal.as_ref().unwrap_or(&self.strained).throughput;
+        let growth = self.strained.throughput / normal_throughput.max(1e-3);
+        normal_usage * growth.max(1.0) >= EXPLAINED_USAGE_MIN
     }
 
     /// The candidate series of a limit that was the fullest, if any has filled up.
@@ -117,7 +123,10 @@ impl Evidence<'_> {
         };
 
         let claim = limit.claim.replace("{}", &place_in_words(server, series));
-        let queue = self.pool_queue(server, series).unwrap_or_default();
+        let waiting = self.waiting_for(server, series).filter(|waiting| *waiting >= 1.5);
+        let queue = waiting
+            .map(|waiting| format!(", and {waiting:.0} requests waited for it on average"))
+            .unwrap_or_default();
         let text = format!(
             "{}, {claim}: {} {change}{queue}.",
             self.since(series, limit.full_from),
@@ -145,13 +154,12 @@ impl Evidence<'_> {
         level_in(&self.strained).filter(|level| *level >= limit.full_from && !was_full_before)
     }
 
-    /// A clause about the requests that have waited for a pool.
-    fn pool_queue(&self, server: &ObservedServer, pool: &ServerSeries) -> Option<String> {
+    /// The mean number of requests that have waited for a pool, if that is known.
+    fn waiting_for(&self, server: &ObservedServer, pool: &ServerSeries) -> Option<f64> {
         let mut queues = server.measured(Measure::PoolWaiting);
         let queue = queues
             .find(|queue| pool.measure() == Some(Measure::Pool) && queue.part() == pool.part())?;
-        let waiting = self.strained.mean(queue).filter(|waiting| *waiting >= 1.5)?;
-        Some(format!(", and {waiting:.0} requests waited for it on average"))
+        self.strained.mean(queue)
     }
 
     /// The service whose calls have become slower by the most, if that explains the rise.

@@ -1,12 +1,10 @@
-//! Finds the SQL statement that waits for locks, has become slow, or does needless work.
+//! Finds the SQL statement that has become slow, or does needless work that costs time.
 
-use hyperscale_metrics::{Measure, ObservedServer, ServerSeries, StatementCost};
-use hyperscale_results::{StatementSummary, pluralize, statement_in_words, us};
+use hyperscale_metrics::{ObservedServer, StatementCost};
+use hyperscale_results::{StatementSummary, statement_in_words, us};
 
-use super::{Cause, CauseKind, Evidence, Times, in_words};
+use super::{Cause, CauseKind, Evidence, Times, count_of, in_words};
 
-/// Locks are the cause if at least this many sessions wait for them on average.
-const WAITING_SESSIONS_MIN: f64 = 1.0;
 /// A statement has become slow if it takes this many times as long as before.
 const SLOWDOWN_MIN: f64 = 2.0;
 /// That matters if it keeps this many sessions busy, or makes up this fraction of the added latency.
@@ -14,9 +12,10 @@ const BUSY_SESSIONS_MIN: f64 = 1.5;
 const EXPLAINED_LATENCY_MIN: f64 = 0.25;
 /// A scan is the limit if it keeps this many sessions busy.
 const SCANNING_SESSIONS_MIN: f64 = 0.7;
-/// A scan reads at least this many rows per call, and this many for each row of its result.
-const SCAN_ROWS_MIN: f64 = 10_000.0;
-const SCAN_RATIO_MIN: f64 = 200.0;
+/// A scan reads at least this many rows per call, and this many for each row of its result. Both are
+/// low, because one text can stand for fast and slow searches. Its cost decides whether it matters.
+const SCAN_ROWS_MIN: f64 = 1_000.0;
+const SCAN_RATIO_MIN: f64 = 100.0;
 /// For those limits, a page of PostgreSQL counts as this many rows. A lookup by index needs about
 /// one page for each row, and stays far below the ratio.
 const ROWS_PER_PAGE: f64 = 20.0;
@@ -24,26 +23,24 @@ const ROWS_PER_PAGE: f64 = 20.0;
 const CALLS_PER_ITERATION_MIN: f64 = 0.05;
 /// A statement is repeated if it runs this many times for each request of the most frequent step.
 const REPETITIONS_MIN: f64 = 8.0;
+/// It must also run this many times for each request of any step. Frameworks send some statements a
+/// few times for every request.
+const CALLS_PER_REQUEST_MIN: f64 = 4.0;
+/// Needless work is a finding only if it takes this fraction of the requests' usual time.
+const WASTED_LATENCY_MIN: f64 = 0.05;
+/// A database does not count the round trip of a statement, or the work of its client. This is a low
+/// estimate of both.
+const ROUND_TRIP_SECONDS: f64 = 0.000_25;
 
 /// A statement with its cost in the strained time.
-struct Strained<'a> {
-    server: &'a ObservedServer,
-    text: &'a str,
-    cost: StatementCost,
-}
-
-/// The lock waits of a database in the strained time.
-struct LockWaits<'a> {
-    server: &'a ObservedServer,
-    series: &'a ServerSeries,
-    /// The mean number of waiting sessions.
-    waiting: f64,
-    /// The statement that has waited the longest, if it is known.
-    statement: Option<Strained<'a>>,
+pub(super) struct Strained<'a> {
+    pub(super) server: &'a ObservedServer,
+    pub(super) text: &'a str,
+    pub(super) cost: StatementCost,
 }
 
 impl<'a> Evidence<'a> {
-    fn strained_statements(&self) -> impl Iterator<Item = Strained<'a>> {
+    pub(super) fn strained_statements(&self) -> impl Iterator<Item = Strained<'a>> {
         self.metrics.servers.iter().flat_map(|server| {
             let all = self.scraped.statements(&server.name, self.strained.slots.clone());
             all.map(move |(text, cost)| Strained { server, text, cost })
@@ -53,44 +50,6 @@ impl<'a> Evidence<'a> {
     /// The mean number of sessions that a total time corresponds to.
     fn sessions(&self, seconds: f64) -> f64 {
         seconds / self.metrics.seconds(self.strained.slots.len().max(1))
-    }
-
-    /// The database in which the most sessions have waited for locks, with their main statement.
-    pub(super) fn lock_waits(&self) -> Option<Cause> {
-        let waits = self.measured(Measure::LockWaits).filter_map(|(server, series)| {
-            let waiting =
-                self.strained.mean(series).filter(|waiting| *waiting >= WAITING_SESSIONS_MIN)?;
-            let of_server =
-                self.strained_statements().filter(|statement| statement.server.name == server.name);
-            let statement =
-                of_server.max_by(|a, b| a.cost.waiting_seconds.total_cmp(&b.cost.waiting_seconds));
-
-            // A job that is always blocked, whatever the load, has nothing to do with the rise.
-            let normal = self.normal.as_ref().and_then(|normal| normal.mean(series));
-            let is_old = normal.is_some_and(|normal| waiting < 1.5 * normal);
-            let statement = statement.filter(|main| main.cost.waiting_seconds > 0.0);
-            (!is_old).then_some(LockWaits { server, series, waiting, statement })
-        });
-        // An exporter may see the same waits as the connection that also knows their statement.
-        let LockWaits { server, series, waiting, statement } = waits.max_by(|a, b| {
-            a.statement.is_some().cmp(&b.statement.is_some()).then(a.waiting.total_cmp(&b.waiting))
-        })?;
-
-        let place =
-            statement.as_ref().map(|main| format!(", mostly in {}", statement_in_words(main.text)));
-        let text = format!(
-            "{}, {} of {} waited for locks on average{}.",
-            self.since(series, WAITING_SESSIONS_MIN),
-            count_of(waiting, "session"),
-            in_words(server),
-            place.unwrap_or_default()
-        );
-        Some(Cause::new(
-            CauseKind::Lock,
-            server,
-            statement.map_or(&series.name, |main| main.text),
-            text,
-        ))
     }
 
     /// A scan that keeps its database busy, or else the statement that has slowed down the most.
@@ -137,32 +96,46 @@ impl<'a> Evidence<'a> {
         Some(Cause::new(CauseKind::SlowStatement, statement.server, statement.text, text))
     }
 
-    /// The most expensive scan and the most repeated statement of each database, over the whole load.
+    /// The most expensive scan and the most expensive repeated statement of each database, over the
+    /// whole load. The one that has cost the most time comes first.
     pub(super) fn wasteful_statements(&self) -> Vec<Cause> {
         let summary = &self.result.summary;
+        let requests = summary.totals.requests as f64;
+        // In a rise, most of the latency is spent in queues, and would dwarf its own cause.
+        let usual_seconds = self.normal.as_ref().unwrap_or(&self.strained).latency_seconds;
+        let seconds_min = WASTED_LATENCY_MIN * usual_seconds * requests;
+
         let most_requests =
             summary.steps.iter().map(|step| step.totals.requests).max().unwrap_or(0);
+        let calls_min =
+            (REPETITIONS_MIN * most_requests as f64).max(CALLS_PER_REQUEST_MIN * requests);
 
-        let mut causes = Vec::new();
+        let mut wastes = Vec::new();
         for (server, observed) in summary.servers.iter().zip(&self.metrics.servers) {
-            let is_of_test = |statement: &&StatementSummary| {
-                statement.calls_per_iteration.is_some_and(|calls| calls >= CALLS_PER_ITERATION_MIN)
-            };
-            let statements = || server.statements.iter().filter(is_of_test);
-            causes.extend(statements().find_map(|statement| scan(observed, statement)));
+            let mut costly: Vec<&StatementSummary> = (server.statements.iter())
+                .filter(|statement| is_of_test(statement) && cost_seconds(statement) >= seconds_min)
+                .collect();
+            costly.sort_by(|a, b| cost_seconds(b).total_cmp(&cost_seconds(a)));
 
-            let is_repeated = |statement: &&StatementSummary| {
-                let verb = statement.text.split(' ').next().unwrap_or_default().to_lowercase();
-                ["select", "insert", "update", "delete", "with"].contains(&verb.as_str())
-                    && statement.calls >= REPETITIONS_MIN * most_requests as f64
-                    && statement.calls >= 2.0 * summary.totals.requests as f64
-            };
-            let repeated =
-                statements().filter(is_repeated).max_by(|a, b| a.calls.total_cmp(&b.calls));
-            causes.extend(repeated.and_then(|statement| repetition(observed, statement)));
+            let scans = costly.iter().filter_map(|&one| Some((one, scan(observed, one)?)));
+            let frequent = costly.iter().filter(|statement| statement.calls >= calls_min);
+            let repetitions = frequent.filter_map(|&one| Some((one, repetition(observed, one)?)));
+            wastes.extend(scans.take(1).chain(repetitions.take(1)));
         }
-        causes
+
+        wastes.sort_by(|(a, _), (b, _)| cost_seconds(b).total_cmp(&cost_seconds(a)));
+        wastes.into_iter().map(|(_, cause)| cause).collect()
     }
+}
+
+fn is_of_test(statement: &StatementSummary) -> bool {
+    statement.calls_per_iteration.is_some_and(|calls| calls >= CALLS_PER_ITERATION_MIN)
+}
+
+/// The time that its clients have spent on a statement, without the waits for locks of others.
+fn cost_seconds(statement: &StatementSummary) -> f64 {
+    (statement.total_seconds - statement.waiting_seconds).max(0.0)
+        + statement.calls * ROUND_TRIP_SECONDS
 }
 
 fn scan(server: &ObservedServer, statement: &StatementSummary) -> Option<Cause> {
@@ -186,19 +159,18 @@ fn scan(server: &ObservedServer, statement: &StatementSummary) -> Option<Cause> 
 }
 
 fn repetition(server: &ObservedServer, statement: &StatementSummary) -> Option<Cause> {
+    let verb = statement.text.split(' ').next().unwrap_or_default().to_lowercase();
+    if ["begin", "start", "commit", "rollback", "savepoint", "release"].contains(&verb.as_str()) {
+        return None;
+    }
+
     let calls = statement.calls_per_iteration?;
     let text = format!(
-        "{} ran {} per iteration in {}, which took {} in total. A loop may be sending it (N+1 queries).",
+        "{} ran {} per iteration in {}, which took the database {} per iteration. A loop may be sending it (N+1 queries).",
         statement_in_words(&statement.text),
         count_of(calls, "time"),
         in_words(server),
         us(calls * statement.mean_seconds() * 1e6)
     );
     Some(Cause::new(CauseKind::RepeatedStatement, server, &statement.text, text))
-}
-
-/// A mean as a whole number of things.
-#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it saturates")]
-fn count_of(mean: f64, thing: &str) -> String {
-    pluralize(mean.round() as u64, thing)
 }

@@ -200,7 +200,7 @@ fn needless_work_is_a_finding_even_while_the_target_is_fast() {
         .with_statement(repeated, |_| calls(800.0, 0.001))
         .with_statement("COMMIT", |_| calls(900.0, 0.001));
 
-    let expected = [(CauseKind::Scan, scan), (CauseKind::RepeatedStatement, repeated)];
+    let expected = [(CauseKind::RepeatedStatement, repeated), (CauseKind::Scan, scan)];
     assert_eq!(kinds(&servers.healthy()), expected);
 }
 
@@ -246,4 +246,92 @@ fn a_leak_or_a_loop_of_queries_is_worse_than_its_baseline_at_the_same_latency() 
         changes(build(0.0, 21.0)),
         [format!("calls per iteration for `{UPDATE}` rose from 1 to 21 (+2000 %)")]
     );
+}
+
+#[test]
+fn the_holder_of_a_lock_is_named_before_its_waiters() {
+    let waiting = step(0.0, 9.0);
+    let servers = Servers::default()
+        .with("db", Measure::LockWaits, &waiting)
+        .with_statement(UPDATE, |second| StatementCost {
+            waiting_seconds: waiting(second),
+            ..calls(40.0, 0.1)
+        })
+        .with_statement("LOCK TABLE stock", |second| StatementCost {
+            blocking_seconds: waiting(second),
+            idle_blocking_seconds: waiting(second),
+            ..StatementCost::default()
+        });
+
+    let causes = servers.overloaded().summary.causes;
+
+    let expected = format!(
+        "From +00:15, a session of `db` (JVM) held locks while it was idle after `LOCK TABLE stock`. \
+         9 sessions waited for locks on average, mostly in `{UPDATE}`."
+    );
+    assert_eq!(causes[0].text, expected);
+}
+
+#[test]
+fn the_locks_that_an_exporter_sees_in_other_databases_are_not_blamed() {
+    let servers = Servers::default()
+        .with("exporter", Measure::LockWaits, step(0.0, 9.0))
+        .with("db", Measure::BusySessions, |_| 0.0)
+        .with("db", Measure::LockWaits, |_| 0.0);
+
+    assert_eq!(kinds(&servers.overloaded()), []);
+}
+
+#[test]
+fn sessions_that_stay_at_one_number_reveal_a_pool() {
+    let causes = |sessions: &dyn Fn(u64) -> f64| {
+        let servers = Servers::default().with("db", Measure::BusySessions, sessions);
+        servers.with("db", Measure::IdleTransactions, sessions).overloaded().summary.causes
+    };
+
+    let capped = causes(&step(1.0, 2.0));
+
+    assert!(
+        capped[0].text.contains("only 2 sessions of `db` (JVM) at once, and left them idle"),
+        "{capped:?}"
+    );
+    assert_eq!(
+        causes(&|second| if second % 3 == 0 || second < ONSET { 1.0 } else { 2.0 }).len(),
+        1
+    );
+    assert_eq!(causes(&|second| f64::from(second % 3 > 0)), [], "one session is often in use");
+    assert_eq!(causes(&|_| 1.0), [], "a job's transaction is always open");
+    assert_eq!(causes(&step(1.0, 20.0)), [], "something else holds them");
+    assert_eq!(causes(&|second| second as f64), [], "they keep growing");
+}
+
+#[test]
+fn needless_work_that_costs_no_time_is_not_accused() {
+    let scan = |seconds| StatementCost { pages_read: 40.0 * 238.0, ..calls(40.0, seconds) };
+    let accused = |cost: StatementCost, latency_ms| {
+        let result = Servers::default().with_statement(UPDATE, |_| cost).run(|_| (40, latency_ms));
+        result.summary.causes.first().map(|cause| cause.kind)
+    };
+
+    assert_eq!(
+        [0.02, 0.000_5].map(|seconds| accused(scan(seconds), 50)),
+        [Some(CauseKind::Scan), None]
+    );
+    let repeated = calls(40.0 * 12.0, 0.000_08);
+    assert_eq!(
+        [20, 1_000].map(|ms| accused(repeated, ms)),
+        [Some(CauseKind::RepeatedStatement), None]
+    );
+}
+
+#[test]
+fn without_a_cause_the_findings_say_what_was_not_observed() {
+    let findings = |cpu| {
+        Servers::default().with("host", Measure::Cpu, step(0.1, cpu)).overloaded().summary.findings
+    };
+
+    let (idle, full) = (findings(0.1), findings(1.0));
+
+    assert!(idle[1].contains("Not observed: the application's CPU, its workers, "), "{idle:?}");
+    assert_eq!(full.len(), 1);
 }

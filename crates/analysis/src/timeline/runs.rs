@@ -227,23 +227,29 @@ impl<'a> Run<'a> {
         state: &WorkflowState,
     ) -> Option<Duration> {
         let (started, recorded) = self.started.zip(self.ended)?;
-        let attempts = facts.attempts_of((self.part, index)).map(|(_, progress)| progress);
-        let last = attempts.max_by_key(|progress| (progress.until, progress.has_ended))?;
-        if !last.has_ended || recorded <= last.until + END_RECORDED_WITHIN {
+        let attempts = || facts.attempts_of((self.part, index)).map(|(_, progress)| progress);
+        let last = attempts().max_by_key(|progress| (progress.until, progress.has_ended))?;
+
+        // An attempt keeps reporting while it waits for the last samples of the target's servers.
+        let last_iteration = attempts().map(|progress| progress.active_until).max();
+        let may_have_waited = !facts.plan.run.observe.scrape.is_empty();
+        let until =
+            last_iteration.filter(|at| may_have_waited && !at.is_zero()).unwrap_or(last.until);
+        if !last.has_ended || recorded <= until + END_RECORDED_WITHIN {
             return None;
         }
 
         let load = &facts.plan.workflow(index)?.load;
         let has_completed = *state == WorkflowState::Ended(EndStatus::Completed);
         if !has_completed || load.kind() == LoadKind::Iterations {
-            return Some(last.until);
+            return Some(until);
         }
 
         // Load that is missing before the planned end must lower the rates. Within the last window,
         // the planned end is also the best estimate.
         let planned_end = self.pauses.job_time(started, load.duration())?;
-        let has_overrun = last.until > planned_end + facts.measured.series().window();
-        Some(if has_overrun { last.until } else { planned_end })
+        let has_overrun = until > planned_end + facts.measured.series().window();
+        Some(if has_overrun { until } else { planned_end })
     }
 }
 

@@ -6,6 +6,7 @@
 //! Besides the series that a server publishes, there are [`Measure`]s such as its CPU usage, which the
 //! worker derives from them.
 
+mod coverage;
 mod measure;
 mod series_name;
 mod slots;
@@ -67,6 +68,13 @@ pub enum Reading {
         /// The Prometheus through which it is read, unless it is scraped directly.
         source: Option<String>,
     },
+    /// How often Prometheus samples a server, or the targets of its named queries.
+    Pace {
+        /// The server.
+        server: String,
+        /// The time between two samples.
+        every: Duration,
+    },
     /// What the executions of an SQL statement have cost its database.
     Statement {
         /// The database.
@@ -120,6 +128,8 @@ struct ServerRecord {
     source: Option<String>,
     /// The longest time that one successful scrape has covered.
     interval: Duration,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pace: Option<Duration>,
     chosen: BTreeMap<String, SeriesRecord>,
     others: BTreeMap<String, SeriesRecord>,
     statements: BTreeMap<String, StatementRecord>,
@@ -142,6 +152,11 @@ impl Scraped {
                 if let Some(record) = self.server_mut(server) {
                     record.software = software.clone().or(record.software.take());
                     record.source.clone_from(source);
+                }
+            }
+            Reading::Pace { server, every } => {
+                if let Some(record) = self.server_mut(server) {
+                    record.pace = Some(*every);
                 }
             }
             Reading::Value { server, series, during, value, is_chosen } => {
@@ -256,11 +271,13 @@ impl ServerRecord {
         series
             .sort_by_key(|series| series.measure().map_or(usize::MAX, |measure| measure as usize));
 
+        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         ObservedServer {
             name: name.to_owned(),
             software: self.software.clone(),
             source: self.source.clone(),
-            interval_ms: u64::try_from(self.interval.as_millis()).unwrap_or(u64::MAX),
+            interval_ms: millis(self.interval),
+            pace_ms: self.pace.map(millis),
             series,
         }
     }

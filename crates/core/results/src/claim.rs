@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::clue::{Clue, ErrorRate, MainFailure, TimingChange};
 use crate::incident::Incident;
-use crate::servers::Cause;
+use crate::servers::{Cause, Layer};
 
 /// The first screen of a report has room for this many findings.
 pub const KEY_FINDINGS_MAX: usize = 3;
@@ -23,6 +23,8 @@ pub enum Claim {
     MoreIncidents { count: u64 },
     /// Something explains a failed trial, or is a problem that has not caused an incident.
     Clue { clue: Clue },
+    /// The servers' metrics show no cause of the largest incident, but they do not cover these `layers`.
+    Unobserved { layers: Vec<Layer> },
     /// `Server-Timing` says where a request of `step`, which is always slow, spent its `mean_us`.
     ServerTime { step: String, mean_us: f64, timings: Vec<TimingChange> },
     /// Requests of `step` failed in a trial at `trial_rate` iterations per second.

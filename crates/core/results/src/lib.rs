@@ -109,8 +109,8 @@ pub use crate::objection::{FailureSubject, Failures, Objection};
 pub use crate::period::{PeriodStats, iteration_seconds, mean_iteration_seconds};
 pub use crate::result::{JobResult, RESULT_FORMAT, SeriesPoint};
 pub use crate::servers::{
-    Cause, CauseKind, ServerMetric, ServerSummary, StatementSummary, server_in_words,
-    statement_in_words,
+    Cause, CauseKind, Layer, ServerMetric, ServerSummary, StatementSummary, server_in_words,
+    shortened_statement, statement_in_words,
 };
 pub use crate::stages::{StageLoad, StageView};
 pub use crate::standard_metrics::{

@@ -3,10 +3,12 @@
 use hyperscale_metrics::{Measure, Unit};
 use serde::{Deserialize, Serialize};
 
-use crate::format::shortened_name;
+use crate::format::shortened;
 
-/// In sentences, a longer statement loses its middle, which is usually a list of columns.
+/// In sentences, a longer statement is shortened.
 const STATEMENT_CHARS_MAX: usize = 110;
+/// A list of columns of this length is not worth leaving out.
+const COLUMNS_BYTES_KEPT: usize = 12;
 
 /// A server whose metrics were read. Its statistics cover the load, without any warm-up.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -107,6 +109,25 @@ pub enum CauseKind {
     Leak,
 }
 
+/// A part of a system in which a cause can lie.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemas", derive(schemars::JsonSchema), schemars(inline))]
+#[serde(rename_all = "snake_case")]
+pub enum Layer {
+    /// The CPU, memory, disks, and network of the machines.
+    Hosts,
+    /// The CPU time of the application's processes or containers.
+    Processes,
+    /// The application's workers or threads.
+    Workers,
+    /// Its connection pools.
+    Pools,
+    /// The statements and locks of its database.
+    Database,
+    /// The other services that it calls.
+    Dependencies,
+}
+
 impl Cause {
     /// A cause on one of the observed servers.
     #[must_use]
@@ -166,5 +187,73 @@ impl StatementSummary {
 
 /// A statement's text, short enough for a sentence.
 pub fn statement_in_words(text: &str) -> String {
-    format!("`{}`", shortened_name(text, STATEMENT_CHARS_MAX))
+    format!("`{}`", shortened_statement(text, STATEMENT_CHARS_MAX))
+}
+
+/// Shortens a statement to `width` characters. Its lists of columns go first, and then its end, so
+/// that the names of its tables stay.
+#[must_use]
+pub fn shortened_statement(text: &str, width: usize) -> String {
+    const SELECT: &str = "select ";
+    if text.chars().count() <= width {
+        return text.to_owned();
+    }
+
+    let lowercase = text.to_ascii_lowercase();
+    let mut short = String::new();
+    let mut copied = 0;
+    for (start, _) in lowercase.match_indices(SELECT) {
+        let columns_start = start + SELECT.len();
+        let length = columns_length(&lowercase[columns_start..]).unwrap_or(0);
+        if start >= copied && length > COLUMNS_BYTES_KEPT {
+            short.push_str(&text[copied..columns_start]);
+            short.push('…');
+            copied = columns_start + length;
+        }
+    }
+    shortened(&(short + &text[copied..]), width)
+}
+
+/// The length of the list of columns with which `text` begins, if a table follows it.
+fn columns_length(text: &str) -> Option<usize> {
+    let mut depth = 0_usize;
+    for (at, character) in text.char_indices() {
+        match character {
+            '(' => depth += 1,
+            ')' => depth = depth.checked_sub(1)?,
+            ' ' if depth == 0 && text[at..].starts_with(" from ") => return Some(at),
+            _ => {}
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_statement_keeps_its_table() {
+        let columns = "id, extract(epoch FROM changed) AS changed, größe, ".repeat(3);
+        let conditions = " AND tag = ?".repeat(9);
+
+        for (text, expected) in [
+            (
+                format!("SELECT {columns}x FROM objects WHERE a = ?"),
+                "SELECT … FROM objects WHERE a = ?",
+            ),
+            (
+                format!(
+                    "with hits AS (select {columns}x from objects) select * from hits{conditions}"
+                ),
+                "with hits AS (select … from objects) select * fro…",
+            ),
+            (
+                format!("UPDATE objects SET a = ? WHERE b = ?{conditions}"),
+                "UPDATE objects SET a = ? WHERE b = ? AND tag = ? …",
+            ),
+        ] {
+            assert_eq!(shortened_statement(&text, 50), expected);
+        }
+    }
 }

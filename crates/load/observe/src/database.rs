@@ -16,8 +16,8 @@ use hyperscale_protocol_sql::SQL;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use self::dialect::{Dialect, Sessions, Totals, Waiter};
-use self::statements::Statements;
+use self::dialect::{Activity, Dialect, Holder, Sessions, State, Totals};
+use self::statements::{Locks, Statements, is_monitoring};
 use crate::endpoint::Endpoint;
 
 /// The interval grows by a second for each this many statements that the database tracks. Reading
@@ -40,7 +40,8 @@ pub(crate) struct DatabaseScraper {
 #[derive(Debug, Default)]
 struct Sample {
     sessions: Option<Sessions>,
-    waiters: Option<Vec<Waiter>>,
+    activity: Option<Vec<Activity>>,
+    holders: Vec<Holder>,
     totals: Option<Vec<Totals>>,
     advice: Vec<String>,
 }
@@ -76,14 +77,23 @@ impl DatabaseScraper {
     }
 
     async fn take_sample(&mut self) -> Result<(), ScrapeError> {
+        self.sample.holders.clear();
         let dialect = self.dialect()?;
 
         // The totals come first, so that the first sample misses little of the load.
         self.sample.totals = self.query_if_allowed(dialect.totals, dialect.totals_advice).await?;
         let sessions = self.query_if_allowed(dialect.sessions, dialect.privilege_advice).await?;
         self.sample.sessions = sessions.and_then(|rows| rows.into_iter().next());
-        self.sample.waiters =
-            self.query_if_allowed(dialect.waiters, dialect.privilege_advice).await?;
+        self.sample.activity =
+            self.query_if_allowed(dialect.activity, dialect.privilege_advice).await?;
+        // An exporter that is scraped at the same moment would seem to belong to the application.
+        if let Some(activity) = &mut self.sample.activity {
+            activity.retain(|some| !some.text.as_deref().is_some_and(is_monitoring));
+        }
+        if self.sample.activity.iter().flatten().any(|some| some.state == State::Waiting) {
+            let holders = self.query_if_allowed(dialect.holders, dialect.totals_advice).await?;
+            self.sample.holders = holders.unwrap_or_default();
+        }
 
         if let Some(sessions) = &self.sample.sessions {
             let lacks = [
@@ -151,7 +161,8 @@ impl DatabaseScraper {
 
     fn readings(&mut self, during: Period) -> Result<Vec<Reading>, ScrapeError> {
         let dialect = self.dialect()?;
-        let Sample { sessions, waiters, totals, advice } = std::mem::take(&mut self.sample);
+        let Sample { sessions, activity, holders, totals, advice } =
+            std::mem::take(&mut self.sample);
         let server = &self.endpoint.server;
 
         let software = Some(dialect.software.to_owned());
@@ -159,13 +170,19 @@ impl DatabaseScraper {
         readings
             .extend(advice.iter().map(|advice| Reading::Problem(format!("{server}: {advice}"))));
 
+        // Without the privilege, PostgreSQL shows other sessions as if they did nothing.
+        let is_visible = sessions.as_ref().is_some_and(|sessions| sessions.hidden == 0.0);
+        let count = |states: &[State]| {
+            let all = activity.as_ref().filter(|_| is_visible)?.iter();
+            let counted = all.filter(|some| states.contains(&some.state));
+            Some(counted.fold(0.0, |sum, some| sum + some.sessions))
+        };
         let measures = [
             (Measure::Connections, sessions.as_ref().map(|sessions| sessions.open)),
             (Measure::ConnectionsUsage, sessions.map(|sessions| sessions.open / sessions.allowed)),
-            (
-                Measure::LockWaits,
-                waiters.as_ref().map(|all| all.iter().map(|waiter| waiter.sessions).sum()),
-            ),
+            (Measure::BusySessions, count(&[State::Running, State::Waiting, State::Idle])),
+            (Measure::IdleTransactions, count(&[State::Idle])),
+            (Measure::LockWaits, count(&[State::Waiting])),
         ];
         for (measure, value) in measures.into_iter().filter(|_| during.0 < during.1) {
             readings.extend(value.map(|value| Reading::of_measure(server, measure, during, value)));
@@ -174,9 +191,13 @@ impl DatabaseScraper {
         // The totals also cover the time of any samples that have failed.
         let (_, at) = during;
         let since = self.sampled_at.replace(at).unwrap_or(at);
-        let waited = at.saturating_sub(during.0).as_secs_f64();
-        let (totals, waiters) = (totals.unwrap_or_default(), waiters.unwrap_or_default());
-        for (text, cost) in self.statements.costs(&totals, &waiters, waited, dialect.is_postgres) {
+        let locks = Locks {
+            activity: activity.unwrap_or_default(),
+            holders,
+            seconds: at.saturating_sub(during.0).as_secs_f64(),
+        };
+        let totals = totals.unwrap_or_default();
+        for (text, cost) in self.statements.costs(&totals, &locks, dialect.is_postgres) {
             readings.push(Reading::Statement {
                 server: server.clone(),
                 text,
@@ -208,7 +229,7 @@ impl Scraper for DatabaseScraper {
         self.endpoint.scrape.every.max(Duration::from_secs(seconds as u64))
     }
 
-    fn needs_final_scrape(&self) -> bool {
-        self.sampled_at.is_some()
+    fn is_behind(&self, end: Duration) -> bool {
+        self.endpoint.succeeded_at().is_some_and(|at| at < end)
     }
 }

@@ -21,6 +21,8 @@ pub(crate) struct Endpoint {
     pub(crate) sessions: Sessions,
     /// The job time of the previous scrape, whether it has succeeded or not.
     previous: Option<Duration>,
+    /// Whether that scrape has succeeded.
+    is_up: bool,
     /// The shortest interval that its recent scrapes allow.
     rest: Duration,
 }
@@ -33,6 +35,7 @@ impl Endpoint {
             protocols: protocols.apart_from_load(),
             sessions: Sessions::default(),
             previous: None,
+            is_up: false,
             rest: Duration::ZERO,
         }
     }
@@ -86,12 +89,22 @@ impl Endpoint {
     }
 
     pub(crate) fn interval(&self) -> Duration {
-        self.scrape.every.max(self.rest).min(Scrape::EVERY_MAX)
+        self.affordable(self.scrape.every)
+    }
+
+    /// An interval, or a longer one if the recent scrapes were expensive.
+    pub(crate) fn affordable(&self, interval: Duration) -> Duration {
+        interval.max(self.rest).min(Scrape::EVERY_MAX)
     }
 
     /// Returns the time that a scrape at job time `at` stands for. That of the first one is empty.
     pub(crate) fn advance(&mut self, at: Duration) -> Period {
         (self.previous.replace(at).unwrap_or(at), at)
+    }
+
+    /// The job time of the previous scrape, unless it has failed.
+    pub(crate) fn succeeded_at(&self) -> Option<Duration> {
+        self.previous.filter(|_| self.is_up)
     }
 
     /// The readings of a scrape, together with the record of its success or its failure.
@@ -101,6 +114,7 @@ impl Endpoint {
         result: Result<Vec<Reading>, ScrapeError>,
     ) -> Vec<Reading> {
         let is_up = result.is_ok();
+        self.is_up = is_up;
         // A response of that size costs the load's core more than any parsing.
         if matches!(result, Err(ScrapeError::Body(_))) {
             self.rest = Scrape::EVERY_MAX;
@@ -123,7 +137,7 @@ impl Endpoint {
                 Reading::Value { series: text, .. }
                 | Reading::Statement { text, .. }
                 | Reading::Problem(text) => *text = mask_unless_measure(text, secrets),
-                Reading::Server { .. } => {}
+                Reading::Server { .. } | Reading::Pace { .. } => {}
             }
         }
         readings

@@ -8,6 +8,9 @@ use hyperscale_protocol::{LocalFuture, ScrapeError, Scraper};
 use crate::endpoint::Endpoint;
 use crate::tracker::Tracker;
 
+/// The rates of a shorter last interval would be noise, because many counters advance in steps.
+const LAST_INTERVAL_MIN: Duration = Duration::from_millis(1_500);
+
 /// Scrapes one endpoint repeatedly.
 #[derive(Debug)]
 pub(crate) struct ExporterScraper {
@@ -70,5 +73,9 @@ impl Scraper for ExporterScraper {
 
     fn interval(&self) -> Duration {
         self.endpoint.interval()
+    }
+
+    fn is_behind(&self, end: Duration) -> bool {
+        self.endpoint.succeeded_at().is_some_and(|at| at + LAST_INTERVAL_MIN < end)
     }
 }

@@ -11,6 +11,9 @@ const PARTS_MAX: usize = 10;
 /// The names of containers can be much longer than a chart has room for.
 const PART_BYTES_MAX: usize = 120;
 
+pub(crate) const START_TIME: &str = "process_start_time_seconds";
+const NODE_JS_VERSION: &str = "nodejs_version_info";
+
 /// The state of one series at a scrape.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Observed<'a> {
@@ -25,7 +28,15 @@ pub(crate) struct Observed<'a> {
 /// The metrics that any rule or marker needs.
 pub(crate) fn known_metrics() -> BTreeSet<&'static str> {
     let markers = EXPORTERS.iter().flat_map(|exporter| exporter.markers.iter().copied());
-    terms().map(|term| term.metric).chain(markers).collect()
+    terms().map(|term| term.metric).chain(markers).chain([NODE_JS_VERSION, START_TIME]).collect()
+}
+
+/// The name of a gauge such as `mysql_up`, if this sample says that its exporter has lost the server.
+pub(crate) fn lost_server(metric: &str, value: f64) -> Option<&'static str> {
+    if value > 0.0 || !metric.ends_with("_up") {
+        return None;
+    }
+    EXPORTERS.iter().flat_map(|exporter| exporter.markers).copied().find(|marker| *marker == metric)
 }
 
 /// The metrics whose increase a rule needs. Some exporters do not declare them as counters.
@@ -56,6 +67,12 @@ impl<'a> Snapshot<'a> {
         exporter.markers.is_empty() || exporter.markers.iter().any(|name| self.0.contains_key(name))
     }
 
+    /// For a cluster of Node.js, prom-client adds up the workers' metrics, and drops their start
+    /// times. It does not say how many workers there are.
+    fn is_sum_of_processes(&self) -> bool {
+        self.0.contains_key(NODE_JS_VERSION) && !self.0.contains_key(START_TIME)
+    }
+
     /// What the server is, and the value of each measure that it provides.
     pub(crate) fn readings(
         &self,
@@ -73,7 +90,8 @@ impl<'a> Snapshot<'a> {
 
         let mut measured = BTreeSet::new();
         for rule in exporters.flat_map(|exporter| exporter.rules) {
-            let is_applicable = rule.terms().all(|term| self.has_term(term));
+            let is_applicable = rule.terms().all(|term| self.has_term(term))
+                && !(rule.needs_one_process && self.is_sum_of_processes());
             if !is_applicable || !measured.insert(rule.measure) {
                 continue;
             }
@@ -156,6 +174,8 @@ fn part_name(part: Part, labels: &str) -> Option<String> {
     match part {
         Part::Whole => Some(String::new()),
         Part::Label(name) => Some(label(name).unwrap_or_default().to_owned()),
+        // Where a metric of PgBouncer has both labels, `database` is the name on the real server.
+        Part::PooledDatabase => label("name").or_else(|| label("database")).map(str::to_owned),
         // cAdvisor also reports the control groups that enclose containers, and each pod's sandbox.
         Part::Container => match (label("pod"), label("container")) {
             (Some(pod), Some(container)) if container != "POD" => {

@@ -14,6 +14,7 @@ pub(crate) struct Exporter {
     /// What it observes, as reports call it. `None` for a library that any program may use.
     pub(crate) software: Option<&'static str>,
     /// An endpoint has this exporter if it has any of these metrics. Without any, every endpoint may.
+    /// A marker that ends in `_up` is 0 while the exporter cannot reach its server.
     pub(crate) markers: &'static [&'static str],
     /// Whether it is a process of its own. The metrics of that process then say nothing about the target.
     pub(crate) is_agent: bool,
@@ -34,6 +35,8 @@ pub(crate) struct Rule {
     pub(crate) factor: &'static [Term],
     /// What gets a series of its own.
     pub(crate) part: Part,
+    /// Whether its limit is the time of one thread, so that a sum over processes means nothing.
+    pub(crate) needs_one_process: bool,
 }
 
 /// The sum of the series of a metric.
@@ -58,6 +61,8 @@ pub(crate) enum Part {
     Label(&'static str),
     /// There is a series for each container of Docker or Kubernetes.
     Container,
+    /// There is a series for each database of PgBouncer.
+    PooledDatabase,
 }
 
 impl Rule {
@@ -81,6 +86,14 @@ impl Rule {
     const fn per_container(self) -> Self {
         Self { part: Part::Container, ..self }
     }
+
+    const fn per_pooled_database(self) -> Self {
+        Self { part: Part::PooledDatabase, ..self }
+    }
+
+    const fn of_one_process(self) -> Self {
+        Self { needs_one_process: true, ..self }
+    }
 }
 
 impl Term {
@@ -94,7 +107,7 @@ impl Term {
 }
 
 const fn rule(measure: Measure, value: &'static [Term]) -> Rule {
-    Rule { measure, value, divisor: &[], factor: &[], part: Part::Whole }
+    Rule { measure, value, divisor: &[], factor: &[], part: Part::Whole, needs_one_process: false }
 }
 
 const fn gauge(metric: &'static str) -> Term {
@@ -107,7 +120,8 @@ const fn rate(metric: &'static str) -> Term {
 
 /// All exporters. The first that an endpoint has names its software.
 pub(crate) const EXPORTERS: &[Exporter] = &[
-    NODE, CADVISOR, POSTGRES, MYSQL, REDIS, NGINX, JVM, HIKARI, NODE_JS, PYTHON, GO, PROCESS, HTTP,
+    NODE, CADVISOR, POSTGRES, PGBOUNCER, MYSQL, REDIS, NGINX, PHP_FPM, GUNICORN, JVM, HIKARI,
+    NODE_JS, PUMA, PYTHON, GO, PROCESS, HTTP,
 ];
 
 const NODE_CPU: Term = rate("node_cpu_seconds_total");
@@ -144,9 +158,11 @@ const NODE: Exporter = Exporter {
 /// Older releases have a series for each core, and newer ones only one for `cpu="total"`.
 const CONTAINER_CPU: &[Term] = &[rate("container_cpu_usage_seconds_total")];
 const CONTAINER_MEMORY: &[Term] = &[gauge("container_memory_working_set_bytes")];
+/// kube-prometheus-stack drops cAdvisor's own metrics of limits, and has this one of kube-state-metrics.
+pub(crate) const POD_LIMITS: &str = "kube_pod_container_resource_limits";
 
 const CADVISOR: Exporter = Exporter {
-    name: "cAdvisor",
+    name: "cAdvisor, with or without kube-state-metrics",
     software: Some("containers"),
     markers: &["container_cpu_usage_seconds_total", "container_memory_working_set_bytes"],
     is_agent: true,
@@ -155,6 +171,9 @@ const CADVISOR: Exporter = Exporter {
             .over(&[gauge("container_spec_cpu_quota")])
             .times(&[gauge("container_spec_cpu_period")])
             .per_container(),
+        rule(Measure::Cpu, CONTAINER_CPU)
+            .over(&[gauge(POD_LIMITS).only("resource", &["cpu"])])
+            .per_container(),
         rule(Measure::CpuCores, CONTAINER_CPU).per_container(),
         rule(Measure::CpuThrottled, &[rate("container_cpu_cfs_throttled_periods_total")])
             .over(&[rate("container_cpu_cfs_periods_total")])
@@ -162,6 +181,9 @@ const CADVISOR: Exporter = Exporter {
         rule(Measure::Memory, CONTAINER_MEMORY).per_container(),
         rule(Measure::MemoryUsage, CONTAINER_MEMORY)
             .over(&[gauge("container_spec_memory_limit_bytes")])
+            .per_container(),
+        rule(Measure::MemoryUsage, CONTAINER_MEMORY)
+            .over(&[gauge(POD_LIMITS).only("resource", &["memory"])])
             .per_container(),
     ],
 };
@@ -181,6 +203,25 @@ const POSTGRES: Exporter = Exporter {
             Measure::LockWaits,
             &[gauge("pg_stat_activity_count").only("wait_event_type", &["Lock"])],
         ),
+    ],
+};
+
+const POOLED_ACTIVE: &[Term] = &[gauge("pgbouncer_pools_server_active_connections")];
+
+const PGBOUNCER: Exporter = Exporter {
+    name: "pgbouncer_exporter, and prometheus-pgbouncer-exporter",
+    software: Some("PgBouncer"),
+    markers: &["pgbouncer_up"],
+    is_agent: true,
+    rules: &[
+        rule(Measure::Pool, POOLED_ACTIVE)
+            .over(&[gauge("pgbouncer_databases_pool_size")])
+            .per_pooled_database(),
+        rule(Measure::Pool, POOLED_ACTIVE)
+            .over(&[gauge("pgbouncer_databases_database_pool_size")])
+            .per_pooled_database(),
+        rule(Measure::PoolWaiting, &[gauge("pgbouncer_pools_client_waiting_connections")])
+            .per_pooled_database(),
     ],
 };
 
@@ -240,24 +281,57 @@ const NGINX: Exporter = Exporter {
     ],
 };
 
+/// PHP-FPM does not publish its limit. It starts further workers until it has reached that limit.
+const PHP_FPM: Exporter = Exporter {
+    name: "PHP-FPM's status page with `?openmetrics`",
+    software: Some("PHP-FPM"),
+    markers: &["phpfpm_up"],
+    is_agent: true,
+    rules: &[rule(Measure::Workers, &[gauge("phpfpm_active_processes")])
+        .over(&[gauge("phpfpm_total_processes")])
+        .per("pool")],
+};
+
+const PUMA: Exporter = Exporter {
+    name: "puma-metrics, and Yabeda's plug-in for Puma",
+    software: Some("Puma"),
+    markers: &["puma_max_threads"],
+    is_agent: false,
+    rules: &[rule(
+        Measure::Workers,
+        &[gauge("puma_max_threads"), gauge("puma_pool_capacity").times(-1.0)],
+    )
+    .over(&[gauge("puma_max_threads")])],
+};
+
 const OLD_GENERATION: &[&str] = &["*Old*", "*Tenured*"];
 /// These collectors count the time for which they run beside the application.
 const PAUSING_COLLECTORS: &[&str] = &["!*Concurrent*", "!*Cycles*"];
 
 const JVM: Exporter = Exporter {
-    name: "Micrometer, and Prometheus's Java client",
+    name: "Micrometer, OpenTelemetry, and Prometheus's Java client",
     software: Some("JVM"),
     markers: &["jvm_memory_used_bytes", "jvm_memory_bytes_used"],
     is_agent: false,
     rules: &[
         rule(Measure::Cpu, &[gauge("process_cpu_usage")]),
+        rule(Measure::Cpu, &[gauge("jvm_cpu_recent_utilization_ratio")]),
         rule(Measure::Heap, &[gauge("jvm_memory_used_bytes").only("area", &["heap"])]),
+        rule(Measure::Heap, &[gauge("jvm_memory_used_bytes").only("jvm_memory_type", &["heap"])]),
         rule(Measure::Heap, &[gauge("jvm_memory_bytes_used").only("area", &["heap"])]),
         rule(Measure::OldHeap, &[gauge("jvm_memory_used_bytes").only("id", OLD_GENERATION)]),
+        rule(
+            Measure::OldHeap,
+            &[gauge("jvm_memory_used_bytes").only("jvm_memory_pool_name", OLD_GENERATION)],
+        ),
         rule(Measure::OldHeap, &[gauge("jvm_memory_pool_used_bytes").only("pool", OLD_GENERATION)]),
         rule(Measure::OldHeap, &[gauge("jvm_memory_pool_bytes_used").only("pool", OLD_GENERATION)]),
         rule(Measure::Gc, &[rate("jvm_gc_pause_seconds_sum")]),
         rule(Measure::Gc, &[rate("jvm_gc_collection_seconds_sum").only("gc", PAUSING_COLLECTORS)]),
+        rule(
+            Measure::Gc,
+            &[rate("jvm_gc_duration_seconds_sum").only("jvm_gc_name", PAUSING_COLLECTORS)],
+        ),
         rule(Measure::Workers, &[gauge("tomcat_threads_busy_threads")])
             .over(&[gauge("tomcat_threads_config_max_threads")])
             .per("name"),
@@ -293,10 +367,11 @@ const NODE_JS: Exporter = Exporter {
     markers: &["nodejs_eventloop_lag_seconds"],
     is_agent: false,
     rules: &[
-        rule(Measure::Cpu, PROCESS_CPU),
+        rule(Measure::Cpu, PROCESS_CPU).of_one_process(),
         rule(Measure::Heap, &[gauge("nodejs_heap_size_used_bytes")]),
-        rule(Measure::Gc, &[rate("nodejs_gc_duration_seconds_sum")]),
-        rule(Measure::EventLoopLag, &[gauge("nodejs_eventloop_lag_seconds")]),
+        rule(Measure::Gc, &[rate("nodejs_gc_duration_seconds_sum")]).of_one_process(),
+        // The metric without `max` times only the turn after a scrape.
+        rule(Measure::EventLoopLag, &[gauge("nodejs_eventloop_lag_max_seconds")]),
     ],
 };
 
@@ -351,6 +426,19 @@ macro_rules! in_progress {
     };
 }
 
+/// gunicorn publishes neither its threads nor its busy workers, so only a queue before it shows.
+const GUNICORN: Exporter = Exporter {
+    name: "gunicorn with `--statsd-host`, through statsd_exporter",
+    software: Some("gunicorn"),
+    markers: &["gunicorn_request_duration_sum"],
+    is_agent: true,
+    rules: &[
+        mean!(RequestTime, "gunicorn_request_duration"),
+        in_progress!("gunicorn_request_duration"),
+    ],
+};
+
+/// OpenTelemetry's exporter for Node.js leaves the unit out of its names.
 const HTTP: Exporter = Exporter {
     name: "Spring, OpenTelemetry, Flask, Django, and Express",
     software: None,
@@ -359,16 +447,19 @@ const HTTP: Exporter = Exporter {
     rules: &[
         mean!(RequestTime, "http_server_requests_seconds"),
         mean!(RequestTime, "http_server_request_duration_seconds"),
+        mean!(RequestTime, "http_server_request_duration"),
         mean!(RequestTime, "flask_http_request_duration_seconds"),
         mean!(RequestTime, "django_http_requests_latency_including_middlewares_seconds"),
         mean!(RequestTime, "http_request_duration_seconds"),
         in_progress!("http_server_requests_seconds"),
         in_progress!("http_server_request_duration_seconds"),
+        in_progress!("http_server_request_duration"),
         in_progress!("flask_http_request_duration_seconds"),
         in_progress!("django_http_requests_latency_including_middlewares_seconds"),
         in_progress!("http_request_duration_seconds"),
         mean!(DependencyTime, "http_client_requests_seconds").per("client_name"),
         mean!(DependencyTime, "http_client_request_duration_seconds").per("server_address"),
+        mean!(DependencyTime, "http_client_request_duration").per("server_address"),
     ],
 };
 

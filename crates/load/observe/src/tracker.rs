@@ -16,7 +16,7 @@ use hyperscale_protocol::ScrapeError;
 
 use self::counters::Counters;
 use crate::exposition::{Kind, Sample, is_malformed, samples};
-use crate::measures::{Observed, Snapshot, known_metrics};
+use crate::measures::{Observed, START_TIME, Snapshot, known_metrics, lost_server};
 
 /// Maximum number of chosen series per endpoint, and also of the others.
 const REPORTED_MAX: usize = 100;
@@ -25,7 +25,6 @@ const SERIES_BYTES_MAX: usize = 400;
 /// An exporter's own process has metrics that match these patterns.
 const AGENT_METRICS: [&str; 6] =
     ["go_*", "process_*", "promhttp_*", "*_scrape_*", "*_scrapes_*", "*exporter_*"];
-const START_TIME: &str = "process_start_time_seconds";
 
 /// The state from earlier scrapes of an endpoint.
 #[derive(Debug)]
@@ -77,6 +76,11 @@ impl Tracker {
         let mut samples = samples(text);
         if samples.is_empty() {
             return Err(ScrapeError::NoMetrics);
+        }
+        if let Some(gauge) =
+            samples.iter().find_map(|sample| lost_server(sample.name, sample.value))
+        {
+            return Err(ScrapeError::ServerLost(gauge));
         }
         self.check_process(&samples)?;
 

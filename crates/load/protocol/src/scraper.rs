@@ -25,10 +25,8 @@ pub trait Scraper {
     /// The time until the next scrape. It exceeds the test's setting if scrapes are expensive.
     fn interval(&self) -> Duration;
 
-    /// Whether its totals are complete only after one more scrape at the end of the load.
-    fn needs_final_scrape(&self) -> bool {
-        false
-    }
+    /// Whether further scrapes can add values for the load, which has ended at the job time `end`.
+    fn is_behind(&self, end: Duration) -> bool;
 }
 
 /// The metrics of an endpoint could not be fetched. The report shows the message.
@@ -43,6 +41,9 @@ pub enum ScrapeError {
     /// The response is something else, such as a web page.
     #[error("it has no metrics in the text format of Prometheus")]
     NoMetrics,
+    /// An exporter responds, but says with this metric that it cannot reach its server.
+    #[error("the exporter cannot reach its server (`{0}` is 0)")]
+    ServerLost(&'static str),
     /// The start time of the process has gone back since the previous scrape.
     #[error(
         "several processes respond at this URL; scrape each at its own URL, or let them share their metrics"

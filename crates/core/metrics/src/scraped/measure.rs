@@ -62,15 +62,15 @@ measures! {
     Gc "server_gc" "Garbage collection" Unit::SHARE,
         "The percentage of time in pauses for garbage collection.";
     EventLoopLag "server_event_loop_lag" "Event loop lag" Unit::SECONDS,
-        "The delay of Node.js's event loop.";
+        "The longest delay of Node.js's event loop between two scrapes. It includes the 10 ms of the timer that measures it.";
     Disk "server_disk" "Disk" Unit::SHARE,
         "The percentage of time in which a disk is busy.";
     Network "server_network" "Network traffic" Unit::BYTES.per_second(),
         "The data that is sent and received.";
     NetworkUsage "server_network_usage" "Network" Unit::SHARE,
         "The data that is sent, as a percentage of the link's speed.";
-    Workers "server_workers" "Worker threads" Unit::SHARE,
-        "The percentage of threads that are busy.";
+    Workers "server_workers" "Workers" Unit::SHARE,
+        "The percentage of worker threads or processes that are busy.";
     Pool "server_pool" "Connection pool" Unit::SHARE,
         "The percentage of a pool's connections that are in use.";
     PoolWaiting "server_pool_waiting" "Waiting for the pool" Unit::NONE,
@@ -83,6 +83,10 @@ measures! {
         "The connections that the server refuses because it has too many.";
     Files "server_files" "Open files of their limit" Unit::SHARE,
         "The open files and sockets, as a percentage of the limit.";
+    BusySessions "server_busy_sessions" "Sessions in use" Unit::NONE,
+        "The number of database sessions that run a statement, or are in a transaction.";
+    IdleTransactions "server_idle_transactions" "Idle in a transaction" Unit::NONE,
+        "The number of database sessions that wait for their client within a transaction.";
     LockWaits "server_lock_waits" "Waiting for locks" Unit::NONE,
         "The number of database sessions that wait for a lock.";
     RequestTime "server_request_time" "Time per request" Unit::SECONDS,

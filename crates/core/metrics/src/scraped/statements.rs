@@ -16,7 +16,7 @@ const OVERLAP_MAX: Duration = Duration::from_millis(500);
 
 /// What the executions of a statement have cost in some time.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
-#[serde(from = "[f64; 6]", into = "[f64; 6]")]
+#[serde(from = "StoredCost", into = "StoredCost")]
 pub struct StatementCost {
     /// The executions that have finished.
     pub calls: f64,
@@ -30,20 +30,50 @@ pub struct StatementCost {
     pub pages_read: f64,
     /// The time for which executions have waited for locks, estimated from samples.
     pub waiting_seconds: f64,
+    /// The time for which other sessions have waited for a transaction whose latest statement it was.
+    pub blocking_seconds: f64,
+    /// The part of that time in which the transaction was idle.
+    pub idle_blocking_seconds: f64,
 }
 
 impl StatementCost {
     /// Combines two costs, field by field.
     #[must_use]
     pub fn zip_with(self, other: Self, combine: impl Fn(f64, f64) -> f64) -> Self {
-        let (own, other): ([f64; 6], [f64; 6]) = (self.into(), other.into());
-        Self::from(std::array::from_fn(|field| combine(own[field], other[field])))
+        let (own, other) = (self.fields(), other.fields());
+        Self::of_fields(std::array::from_fn(|field| combine(own[field], other[field])))
+    }
+
+    const fn fields(self) -> [f64; 8] {
+        [
+            self.calls,
+            self.seconds,
+            self.rows,
+            self.rows_read,
+            self.pages_read,
+            self.waiting_seconds,
+            self.blocking_seconds,
+            self.idle_blocking_seconds,
+        ]
+    }
+
+    const fn of_fields(fields: [f64; 8]) -> Self {
+        Self {
+            calls: fields[0],
+            seconds: fields[1],
+            rows: fields[2],
+            rows_read: fields[3],
+            pages_read: fields[4],
+            waiting_seconds: fields[5],
+            blocking_seconds: fields[6],
+            idle_blocking_seconds: fields[7],
+        }
     }
 
     /// The time by which statements are ranked. One that still waits has no duration yet.
     #[must_use]
     pub fn busy_seconds(&self) -> f64 {
-        self.seconds.max(self.waiting_seconds)
+        self.seconds.max(self.waiting_seconds).max(self.blocking_seconds)
     }
 }
 
@@ -53,15 +83,27 @@ impl AddAssign for StatementCost {
     }
 }
 
-impl From<[f64; 6]> for StatementCost {
-    fn from([calls, seconds, rows, rows_read, pages_read, waiting_seconds]: [f64; 6]) -> Self {
-        Self { calls, seconds, rows, rows_read, pages_read, waiting_seconds }
+/// The fields of a cost. Those of blocking are left out if it has blocked nothing.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum StoredCost {
+    Plain([f64; 6]),
+    Blocking([f64; 8]),
+}
+
+impl From<StoredCost> for StatementCost {
+    fn from(stored: StoredCost) -> Self {
+        Self::of_fields(match stored {
+            StoredCost::Plain(plain) => std::array::from_fn(|at| *plain.get(at).unwrap_or(&0.0)),
+            StoredCost::Blocking(fields) => fields,
+        })
     }
 }
 
-impl From<StatementCost> for [f64; 6] {
+impl From<StatementCost> for StoredCost {
     fn from(cost: StatementCost) -> Self {
-        [cost.calls, cost.seconds, cost.rows, cost.rows_read, cost.pages_read, cost.waiting_seconds]
+        let fields @ [plain @ .., _, _] = cost.fields();
+        if cost.blocking_seconds > 0.0 { Self::Blocking(fields) } else { Self::Plain(plain) }
     }
 }
 
@@ -98,7 +140,7 @@ pub(super) fn add(
     during: Period,
     cost: StatementCost,
 ) {
-    if !<[f64; 6]>::from(cost).iter().all(|value| (0.0..super::MAGNITUDE_MAX).contains(value)) {
+    if !cost.fields().iter().all(|value| (0.0..super::MAGNITUDE_MAX).contains(value)) {
         return;
     }
     if statements.len() >= STATEMENTS_MAX && !statements.contains_key(text) {

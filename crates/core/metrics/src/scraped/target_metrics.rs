@@ -6,7 +6,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::{Measure, SeriesName, label_value};
-use crate::{Aggregate, Unit};
+use crate::{Aggregate, Unit, matches_any};
 
 /// The target's own metrics, as stored in a result.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -36,6 +36,9 @@ pub struct ObservedServer {
     pub source: Option<String>,
     /// The longest time that one successful scrape has covered.
     pub interval_ms: u64,
+    /// The time between two samples of Prometheus. Absent for a server that was scraped directly.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pace_ms: Option<u64>,
     /// Its measures, followed by the series that it has published.
     pub series: Vec<ServerSeries>,
 }
@@ -111,6 +114,15 @@ impl ObservedServer {
     #[must_use]
     pub fn is_host(&self) -> bool {
         self.software.as_deref() == Some(Self::HOST)
+    }
+
+    /// Whether a threshold with these patterns applies to it. Where several targets of Prometheus
+    /// share an address, they have names such as `node@web1`, and `web1` selects all of them.
+    #[must_use]
+    pub fn is_selected_by(&self, patterns: &[String]) -> bool {
+        let address = self.name.rsplit_once('@').filter(|_| self.source.is_some());
+        matches_any(patterns, &self.name)
+            || address.is_some_and(|(_, address)| matches_any(patterns, address))
     }
 
     /// The series of a measure: one for the whole server, or one for each of its parts.

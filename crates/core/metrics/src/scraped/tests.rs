@@ -171,3 +171,89 @@ fn a_label_is_found_behind_a_value_that_looks_like_it() {
     assert_eq!(label_value(labels, "mode"), Some("idle"));
     assert_eq!(label_value(labels, "cpu"), None);
 }
+
+/// A pod that Prometheus samples every `pace` seconds. It exists while `memory` gives a value.
+fn sampled(scraped: &mut Scraped, server: &str, pace: u64, memory: impl Fn(u64) -> Option<f64>) {
+    let source = Some("prometheus".to_owned());
+    scraped.add(&Reading::Server { server: server.to_owned(), software: None, source });
+    scraped.add(&Reading::Pace { server: server.to_owned(), every: Duration::from_secs(pace) });
+    for second in 0..60 {
+        scraped.add(&reading("prometheus", "server_up", second, 1.0));
+        if let Some(memory) = memory(second) {
+            scraped.add(&reading(server, "server_up", second, 1.0));
+            scraped.add(&reading(server, "server_memory", second, memory));
+        }
+    }
+}
+
+fn doubt_of(scraped: &Scraped, threshold: &Threshold) -> Option<ServerDoubt> {
+    scraped.values().unwrap().evaluate(threshold, &["prometheus".to_owned()], 0..60_000).doubt
+}
+
+#[test]
+fn a_series_that_ends_early_is_missing_although_its_server_responds() {
+    let mut scraped = Scraped::default();
+    for second in 0..60 {
+        scraped.add(&reading("prometheus", "server_up", second, 1.0));
+        let queues = [("steady", true), ("late", second >= 30), ("lost", second < 28)];
+        for (queue, _) in queues.into_iter().filter(|(_, is_present)| *is_present) {
+            scraped.add(&reading(
+                "prometheus",
+                &format!("waiting{{queue=\"{queue}\"}}"),
+                second,
+                0.0,
+            ));
+        }
+    }
+    let doubt = |queue: &str| {
+        let mut threshold =
+            Threshold { metric: "waiting".to_owned(), ..below(Aggregate::Max, 100.0, &[]) };
+        threshold.filter.tags.insert("queue".to_owned(), vec![queue.to_owned()]);
+        doubt_of(&scraped, &threshold).map(|doubt| doubt.to_string())
+    };
+
+    let lost = r#"`waiting{queue="lost"}` of `prometheus` was not measured for 50 % of the time"#;
+    assert_eq!(["steady", "late", "*"].map(doubt), [None, None, Some(lost.to_owned())]);
+}
+
+#[test]
+fn a_pod_may_end_only_if_another_one_remains() {
+    let mut scraped = Scraped::default();
+    sampled(&mut scraped, "old", 5, |second| (second < 30).then_some(1.0));
+    sampled(&mut scraped, "app@new", 5, |second| (second >= 25).then_some(1.0));
+    let doubt = |servers| doubt_of(&scraped, &below(Aggregate::Max, 100.0, servers));
+
+    assert_eq!([doubt(&[]), doubt(&["old", "new"])], [None, None]);
+    assert!(matches!(doubt(&["old"]), Some(ServerDoubt::FailedScrapes { .. })));
+}
+
+#[test]
+fn samples_that_reach_beyond_the_load_let_no_threshold_pass() {
+    let doubt = |pace, aggregate, limit| {
+        let mut scraped = Scraped::default();
+        // The first and the last rate include idle time, so the mean is 87.5.
+        sampled(&mut scraped, "app", pace, |second| {
+            Some(if (7..52).contains(&second) { 100.0 } else { 50.0 })
+        });
+        doubt_of(&scraped, &below(aggregate, limit, &[]))
+    };
+
+    assert_eq!(doubt(15, Aggregate::Mean, 110.0), None);
+    assert_eq!(doubt(15, Aggregate::Mean, 90.0), Some(ServerDoubt::Diluted("app".to_owned())));
+    assert!(matches!(
+        doubt(60, Aggregate::Max, 110.0),
+        Some(ServerDoubt::TooShort { seconds: 60, .. })
+    ));
+    assert_eq!(doubt(60, Aggregate::Max, 90.0), None, "one sample is enough to fail");
+}
+
+#[test]
+fn a_stored_cost_keeps_what_it_has_blocked() {
+    let plain = StatementCost { calls: 2.0, waiting_seconds: 1.0, ..StatementCost::default() };
+    let blocking = StatementCost { blocking_seconds: 3.0, idle_blocking_seconds: 1.0, ..plain };
+
+    let stored = serde_json::to_string(&[plain, blocking]).unwrap();
+
+    assert!(stored.starts_with("[[2.0,0.0,0.0,0.0,0.0,1.0],"), "{stored}");
+    assert_eq!(serde_json::from_str::<[StatementCost; 2]>(&stored).unwrap(), [plain, blocking]);
+}

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use hyperscale_metrics::StatementCost;
 use hyperscale_protocol_sql::normalized_statement;
 
-use super::dialect::{Text, Totals, Waiter};
+use super::dialect::{Activity, Holder, State, Text, Totals};
 
 /// One sample reports at most this many statements: those that took the most time.
 const REPORTED_MAX: usize = 40;
@@ -16,8 +16,9 @@ const REPORTED_MAX: usize = 40;
 const TEXTS_MAX: usize = 2_000;
 /// A waiting statement of this length may have been cut off by the server.
 const CUT_BYTES_MIN: usize = 1_000;
-/// Statements with these words ask about the server itself, as ours and those of exporters do.
-const MONITORING_WORDS: [&str; 12] = [
+/// Statements with these words ask about the state of the server, as ours and those of exporters do.
+/// Those that ask about tables and columns stay, because ORMs send them.
+const MONITORING_WORDS: &[&str] = &[
     "pg_stat_",
     "pg_statio_",
     "pg_locks",
@@ -27,10 +28,26 @@ const MONITORING_WORDS: [&str; 12] = [
     "pg_is_in_recovery",
     "pg_ls_waldir",
     "performance_schema",
-    "information_schema",
+    "innodb_",
+    "processlist",
+    "global_status",
+    "query_response_time",
+    "show global ",
+    "show slave ",
+    "show replica ",
+    "show all slaves ",
     "select version(",
     "select @@",
 ];
+
+/// The sessions that wait for locks at one moment, and those that they wait for.
+#[derive(Debug, Default)]
+pub(super) struct Locks {
+    pub(super) activity: Vec<Activity>,
+    pub(super) holders: Vec<Holder>,
+    /// The time that the moment stands for.
+    pub(super) seconds: f64,
+}
 
 /// What earlier samples have shown.
 #[derive(Debug, Default)]
@@ -65,12 +82,11 @@ impl Statements {
         }
     }
 
-    /// The cost of each statement since the previous sample. Each waiter counts for `seconds`.
+    /// The cost of each statement since the previous sample.
     pub(super) fn costs(
         &mut self,
         totals: &[Totals],
-        waiters: &[Waiter],
-        seconds: f64,
+        locks: &Locks,
         is_postgres: bool,
     ) -> BTreeMap<String, StatementCost> {
         let mut costs = BTreeMap::<String, StatementCost>::new();
@@ -82,9 +98,22 @@ impl Statements {
         self.previous =
             Some(totals.iter().map(|totals| (totals.id.clone(), totals.cost())).collect());
 
-        for waiter in waiters {
-            let text = self.text_of_waiter(waiter.text.as_deref().unwrap_or_default(), is_postgres);
-            costs.entry(text).or_default().waiting_seconds += waiter.sessions * seconds;
+        let mut waited_seconds = 0.0;
+        for waiters in locks.activity.iter().filter(|some| some.state == State::Waiting) {
+            let text = self.known_text(waiters.text.as_deref().unwrap_or_default(), is_postgres);
+            costs.entry(text).or_default().waiting_seconds += waiters.sessions * locks.seconds;
+            waited_seconds += waiters.sessions * locks.seconds;
+        }
+
+        #[expect(clippy::cast_precision_loss, reason = "there are few holders")]
+        let seconds_each = waited_seconds / locks.holders.len() as f64;
+        for holder in &locks.holders {
+            let text = self.known_text(holder.text.as_deref().unwrap_or_default(), is_postgres);
+            let cost = costs.entry(text).or_default();
+            cost.blocking_seconds += seconds_each;
+            if holder.state == State::Idle {
+                cost.idle_blocking_seconds += seconds_each;
+            }
         }
 
         costs.retain(|text, cost| {
@@ -113,8 +142,8 @@ impl Statements {
         increases
     }
 
-    /// The known text that a waiting statement has, or else its own normalized text.
-    fn text_of_waiter(&self, sent: &str, is_postgres: bool) -> String {
+    /// The known text that a session's statement has, or else its own normalized text.
+    fn known_text(&self, sent: &str, is_postgres: bool) -> String {
         let own = normalized_statement(sent, is_postgres);
         // MySQL's statistics have other capitals and spaces than the client has sent.
         let essence = |text: &str| text.to_lowercase().replace(' ', "");
@@ -129,9 +158,9 @@ impl Statements {
     }
 }
 
-fn is_monitoring(text: &str) -> bool {
+pub(super) fn is_monitoring(text: &str) -> bool {
     let text = text.to_lowercase();
-    text.starts_with("show ") || MONITORING_WORDS.iter().any(|word| text.contains(word))
+    MONITORING_WORDS.iter().any(|word| text.contains(word))
 }
 
 #[cfg(test)]
@@ -145,20 +174,32 @@ mod tests {
     #[test]
     fn a_statement_has_only_its_cost_since_the_last_sample_and_its_waits() {
         let mut statements = Statements::default();
-        statements.costs(&[totals("1", 500.0), totals("2", 7.0)], &[], 0.0, false);
+        statements.costs(&[totals("1", 500.0), totals("2", 7.0)], &Locks::default(), false);
         let now = [totals("1", 520.0), totals("2", 7.0)];
         assert_eq!(statements.without_text(&now), ["1"]);
         let text = Some("UPDATE `stock` SET `count` = `count` - ? WHERE `id` = ? ".to_owned());
         statements.add_texts(vec![Text { id: "1".to_owned(), text }], false);
         let text = Some("update stock set count=count-1 where id = 'secret'".to_owned());
 
-        let costs = statements.costs(&now, &[Waiter { text, sessions: 3.0 }], 2.0, false);
+        let activity = vec![Activity { state: State::Waiting, text, sessions: 3.0 }];
+        let holders =
+            vec![Holder { state: State::Idle, text: Some("LOCK TABLES stock".to_owned()) }];
+
+        let costs = statements.costs(&now, &Locks { activity, holders, seconds: 2.0 }, false);
 
         let cost =
             StatementCost { calls: 20.0, seconds: 2.0, waiting_seconds: 6.0, ..Default::default() };
+        let blocking = StatementCost {
+            blocking_seconds: 6.0,
+            idle_blocking_seconds: 6.0,
+            ..Default::default()
+        };
         assert_eq!(
             Vec::from_iter(costs),
-            [("UPDATE stock SET count = count - ? WHERE id = ?".to_owned(), cost)]
+            [
+                ("LOCK TABLES stock".to_owned(), blocking),
+                ("UPDATE stock SET count = count - ? WHERE id = ?".to_owned(), cost)
+            ]
         );
     }
 
@@ -167,7 +208,12 @@ mod tests {
         for sent in ["SHOW GLOBAL STATUS", "SELECT @@version", "SELECT version();"] {
             assert!(is_monitoring(&normalized_statement(sent, false)), "{sent}");
         }
-        for sent in ["SELECT version FROM shows", "SELECT pg_advisory_lock(7)"] {
+        for sent in [
+            "SELECT version FROM shows",
+            "SELECT pg_advisory_lock(7)",
+            "SHOW FULL COLUMNS FROM orders",
+            "SELECT column_name FROM information_schema.columns",
+        ] {
             assert!(!is_monitoring(&normalized_statement(sent, true)), "{sent}");
         }
     }
@@ -175,7 +221,7 @@ mod tests {
     #[test]
     fn statistics_that_were_reset_count_from_zero() {
         let mut statements = Statements::default();
-        statements.costs(&[totals("1", 500.0)], &[], 0.0, true);
+        statements.costs(&[totals("1", 500.0)], &Locks::default(), true);
 
         assert_eq!(statements.increases(&[totals("1", 4.0)]), [("1", totals("1", 4.0).cost())]);
     }

@@ -1,166 +1,198 @@
 //! Derives the measures of the servers that a test has selected in Prometheus by their labels.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use hyperscale_metrics::{Measure, Reading, label_value};
+use hyperscale_metrics::{Measure, Reading};
 
-use super::response::Series;
-use crate::measures::{Observed, Snapshot, known_metrics};
+use super::response::{Response, Series};
+use super::servers::{Identity, UP, by_server, is_of_container};
+use super::{INTERVAL_SECONDS_DEFAULT, Moment, pace};
+use crate::measures::{Observed, Snapshot, known_metrics, lost_server};
+use crate::rules::POD_LIMITS;
 
-/// The first poll looks back far enough for two samples at Prometheus's default interval of a minute.
-const LOOKBACK_MAX_SECONDS: f64 = 150.0;
-/// Prometheus records in this metric whether each of its scrapes has succeeded.
-const UP: &str = "up";
+/// A poll looks back for this many intervals, so that it has two samples of each series.
+const LOOKBACK_INTERVALS: f64 = 2.5;
+/// A time between two samples is a gap if it is this many times as long as the usual one.
+const GAP_INTERVALS: f64 = 2.5;
 
 /// What earlier polls have found.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone)]
 pub(super) struct Selection {
-    /// The time up to which each server was reported, in seconds of Prometheus's clock.
-    reported_until: BTreeMap<String, f64>,
-    /// The longest time between two samples of a series, once that is known.
+    /// Label matchers in braces.
+    select: String,
+    /// The servers of the latest response.
+    servers: BTreeMap<Identity, Server>,
+    /// The longest interval of any target, once those of all are known.
     interval_seconds: Option<f64>,
+    awaited_from: Option<Duration>,
+}
+
+#[derive(Debug, Clone)]
+struct Server {
+    name: String,
+    /// In seconds of Prometheus's clock.
+    reported_until: f64,
 }
 
 impl Selection {
-    /// The query for all samples that the next poll needs. `select` has label matchers in braces.
-    pub(super) fn query(&self, select: &str, every: Duration) -> String {
-        let lookback = self.interval_seconds.map_or(f64::INFINITY, |interval| 2.5 * interval);
-        let lookback = lookback.min(LOOKBACK_MAX_SECONDS) + every.as_secs_f64();
-        let names = Vec::from_iter(known_metrics().into_iter().chain([UP])).join("|");
-        format!("{{__name__=~\"{names}\",{}[{}s]", select.trim_start_matches('{'), lookback.ceil())
+    pub(super) fn new(select: &str) -> Self {
+        Self {
+            select: select.to_owned(),
+            servers: BTreeMap::new(),
+            interval_seconds: None,
+            awaited_from: None,
+        }
     }
 
-    /// The readings for what is new in a response. `now` is the time by Prometheus's clock that
-    /// corresponds to the job time `at`.
+    /// The query for all samples that the next poll needs.
+    pub(super) fn query(&self, every: Duration) -> String {
+        let interval = self.interval_seconds.unwrap_or(INTERVAL_SECONDS_DEFAULT);
+        let lookback = (LOOKBACK_INTERVALS * interval + every.as_secs_f64()).ceil();
+        let names = Vec::from_iter(known_metrics().into_iter().chain([UP])).join("|");
+        format!("{{__name__=~\"{names}\",{}[{lookback}s]", self.select.trim_start_matches('{'))
+    }
+
+    /// The earliest job time from which a server's next sample will count, if any is expected.
+    pub(super) const fn awaited_from(&self) -> Option<Duration> {
+        self.awaited_from
+    }
+
+    /// The readings for what is new in a response.
     pub(super) fn readings(
         &mut self,
         source: &str,
-        all: &[Series],
-        now: f64,
-        at: Duration,
-    ) -> Result<Vec<Reading>, String> {
-        if all.is_empty() {
-            return Err(
-                "no server with these labels has the metrics of a known exporter".to_owned()
-            );
-        }
-        let mut by_server = BTreeMap::<String, Vec<&Series>>::new();
-        all.iter()
-            .for_each(|series| by_server.entry(server_name(series)).or_default().push(series));
-        self.interval_seconds = all.iter().filter_map(last_interval).reduce(f64::max);
-
-        let job_time = |seconds: f64| {
-            Duration::try_from_secs_f64(at.as_secs_f64() - (now - seconds).max(0.0))
-                .unwrap_or_default()
+        response: Result<Response, String>,
+        moment: Moment,
+    ) -> Vec<Reading> {
+        self.awaited_from = None;
+        let problem =
+            |reason: &str| vec![Reading::Problem(format!("{source}: `{}`: {reason}", self.select))];
+        let all = match response {
+            Ok(response) => response.series,
+            Err(reason) => return problem(&reason),
         };
-        let mut readings = Vec::new();
-        for (server, series) in by_server {
-            let times = series.iter().filter_map(|series| Some(series.samples.last()?.0));
-            let newest = times.fold(f64::MIN, f64::max);
-            let interval = series.iter().copied().filter_map(last_interval).fold(0.0, f64::max);
-            let from = self.reported_until.get(&server).copied().unwrap_or(newest - interval);
 
-            // A target that has none of the known metrics is not worth a panel.
-            let during = (job_time(from), job_time(newest));
-            if during.0 >= during.1 || series.iter().all(|series| series.metric == UP) {
+        // A target that is up, but has none of the known metrics, is not worth a panel.
+        let mut found = by_server(&all);
+        found.retain(|identity, series| {
+            let is_telling = |series: &&Series| series.metric != UP || series.value() == Some(0.0);
+            self.servers.contains_key(identity) || series.iter().any(is_telling)
+        });
+        if found.is_empty() {
+            return problem("no server with these labels has the metrics of a known exporter");
+        }
+
+        let mut known = std::mem::take(&mut self.servers);
+        let mut intervals = Vec::new();
+        let mut readings = Vec::new();
+        for (identity, series) in &found {
+            let scrapes = Scrapes::of(series);
+            let Some(&newest) = scrapes.times.last() else { continue };
+            let mut server = known.remove(identity).unwrap_or_else(|| Server {
+                name: identity.name_among(found.keys()),
+                reported_until: f64::MIN,
+            });
+
+            readings.extend(scrapes.readings(&server, source, moment));
+            server.reported_until = newest;
+            if !moment.is_overdue(newest, scrapes.interval) {
+                let from = moment.job_time_of(newest);
+                self.awaited_from = Some(self.awaited_from.map_or(from, |other| other.min(from)));
+                intervals.push(scrapes.interval.unwrap_or(INTERVAL_SECONDS_DEFAULT));
+            }
+            self.servers.insert(identity.clone(), server);
+        }
+        self.interval_seconds = intervals.into_iter().reduce(f64::max);
+        readings
+    }
+}
+
+/// The recent samples of one server.
+struct Scrapes<'a> {
+    series: &'a [&'a Series],
+    /// When it was scraped, the oldest first.
+    times: Vec<f64>,
+    /// The median time between two scrapes.
+    interval: Option<f64>,
+}
+
+impl<'a> Scrapes<'a> {
+    fn of(series: &'a [&'a Series]) -> Self {
+        let own = series.iter().filter(|series| series.metric != POD_LIMITS);
+        let last_time = |series: &Series| series.samples.last().map_or(f64::MIN, |&(at, _)| at);
+        let leading = own.max_by(|a, b| {
+            (a.metric == UP).cmp(&(b.metric == UP)).then(last_time(a).total_cmp(&last_time(b)))
+        });
+        let times: Vec<f64> =
+            leading.iter().flat_map(|series| &series.samples).map(|&(at, _)| at).collect();
+
+        let mut steps: Vec<f64> = times.array_windows().map(|[from, to]| to - from).collect();
+        steps.sort_by(f64::total_cmp);
+        let interval = steps.get(steps.len().saturating_sub(1) / 2).copied();
+        Self { series, times, interval }
+    }
+
+    /// The readings of each scrape that has not been reported.
+    fn readings(&self, server: &Server, source: &str, moment: Moment) -> Vec<Reading> {
+        let Some(interval) = self.interval else { return Vec::new() };
+        let name = &server.name;
+
+        let mut readings = Vec::new();
+        for &[from, to] in self.times.array_windows().filter(|[_, to]| *to > server.reported_until)
+        {
+            let during =
+                (moment.job_time_of(from.max(server.reported_until)), moment.job_time_of(to));
+            if during.0 >= during.1 {
                 continue;
             }
 
-            let current: Vec<_> =
-                series.iter().filter_map(|series| observe(series, from, newest)).collect();
-            let up = current.iter().find(|series| series.metric == UP).map_or(1.0, |up| up.value);
-            readings.push(Reading::of_measure(&server, Measure::Up, during, up));
-            // After a failed scrape, the other samples are old.
-            let current = current.into_iter().filter(|_| up > 0.0);
-            readings.extend(Snapshot::of(current).readings(&server, Some(source), during));
-            self.reported_until.insert(server, newest);
+            let mut current: Vec<_> =
+                self.series.iter().filter_map(|series| observe(series, from, to)).collect();
+            let has_failed = |series: &Observed<'_>| {
+                (series.metric == UP && series.value <= 0.0)
+                    || lost_server(series.metric, series.value).is_some()
+            };
+            let is_up = to - from <= GAP_INTERVALS * interval && !current.iter().any(has_failed);
+            if !is_up {
+                current.clear();
+            }
+            readings.push(Reading::of_measure(
+                name,
+                Measure::Up,
+                during,
+                f64::from(u8::from(is_up)),
+            ));
+            readings.extend(Snapshot::of(current).readings(name, Some(source), during));
         }
-        Ok(readings)
+
+        if !readings.is_empty() {
+            readings.extend(pace(name, interval));
+        }
+        readings
     }
 }
 
-/// The containers of a pod are one server, and each target of Prometheus is another.
-fn server_name(series: &Series) -> String {
-    let label = |name| label_value(&series.labels, name);
-    let instance = label("instance").unwrap_or("unnamed");
-    let Some(pod) = label("pod") else { return instance.to_owned() };
-
-    // Pods of a stateful set have the same names in every namespace.
-    let pod =
-        label("namespace").map_or_else(|| pod.to_owned(), |namespace| format!("{namespace}/{pod}"));
-    match instance.rsplit_once(':') {
-        Some((_, port)) if !series.metric.starts_with("container_") => format!("{pod}:{port}"),
-        Some(_) | None => pod,
+/// The value of a series in the scrape at `to`, and its rate since that at `from`.
+fn observe(series: &Series, from: f64, to: f64) -> Option<Observed<'_>> {
+    let (metric, labels) = (&series.metric, &series.labels);
+    if metric == POD_LIMITS {
+        return Some(Observed { metric, labels, value: series.value()?, rate: None });
     }
-}
 
-fn last_interval(series: &Series) -> Option<f64> {
-    let [(earlier, _), (later, _)] = series.samples.last_chunk()?;
-    Some(later - earlier)
-}
-
-/// The last value of a series, and its rate since `from`. `None` if the series has ended before `newest`.
-fn observe(series: &Series, from: f64, newest: f64) -> Option<Observed<'_>> {
-    let (&(at, value), earlier) = series.samples.split_last()?;
-    if last_interval(series).is_some_and(|interval| at + 2.0 * interval < newest) {
+    let until_scrape = &series.samples[..series.samples.partition_point(|&(at, _)| at <= to)];
+    let (&(at, value), earlier) = until_scrape.split_last()?;
+    // cAdvisor measures each container at its own moments.
+    let old_until = if is_of_container(series) { from - 2.0 * (to - from) } else { from };
+    if at <= old_until {
         return None;
     }
 
     let base = earlier.iter().rfind(|(at, _)| *at <= from).or(earlier.first());
-    let base = base.filter(|(base_at, base_value)| *base_at < at && *base_value <= value);
+    let base = base.filter(|(_, base_value)| *base_value <= value);
     let rate = base.map(|(base_at, base_value)| (value - base_value) / (at - base_at));
-    Some(Observed { metric: &series.metric, labels: &series.labels, value, rate })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::prometheus::response::parse;
-
-    /// A pod that uses half a core, and that Prometheus scrapes every 15 s until `until`.
-    fn samples(pod: &str, until: u32) -> String {
-        let values: Vec<_> = (985..=until)
-            .step_by(15)
-            .map(|at| format!(r#"[{at},"{}"]"#, f64::from(at) / 2.0))
-            .collect();
-        format!(
-            r#"{{"metric":{{"__name__":"process_cpu_seconds_total","instance":"10.0.0.1:80","pod":"{pod}"}},"values":[{}]}}"#,
-            values.join(",")
-        )
-    }
-
-    fn poll(selection: &mut Selection, until: u32, job_seconds: u32) -> Vec<String> {
-        let series = [samples("a", until), samples("b", until)].join(",");
-        let body = format!(
-            r#"{{"status":"success","data":{{"resultType":"matrix","result":[{series}]}}}}"#
-        );
-        let (now, at) = (f64::from(1_005 + job_seconds), Duration::from_secs(job_seconds.into()));
-
-        let readings =
-            selection.readings("prometheus", &parse(body.as_bytes()).unwrap().series, now, at);
-
-        let lines = readings.unwrap().into_iter().filter_map(|reading| match reading {
-            Reading::Value { server, series, during, value, .. }
-                if series == "server_cpu_cores" =>
-            {
-                Some(format!("{server} {during:?} {value}"))
-            }
-            _ => None,
-        });
-        lines.collect()
-    }
-
-    #[test]
-    fn each_pod_gets_each_scrape_of_prometheus_once_and_at_its_true_time() {
-        let mut selection = Selection::default();
-
-        let polls = [(1_000, 0), (1_015, 12), (1_015, 17), (1_030, 27)]
-            .map(|(until, job_seconds)| poll(&mut selection, until, job_seconds));
-
-        assert_eq!(polls[0], [""; 0], "that scrape was before the job");
-        assert_eq!(polls[1], ["a:80 (0ns, 10s) 0.5", "b:80 (0ns, 10s) 0.5"]);
-        assert_eq!(polls[2], [""; 0]);
-        assert_eq!(polls[3], ["a:80 (10s, 25s) 0.5", "b:80 (10s, 25s) 0.5"]);
-    }
+    Some(Observed { metric, labels, value, rate })
 }

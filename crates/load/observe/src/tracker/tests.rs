@@ -18,7 +18,7 @@ fn readings(metrics: &[&str], scrapes: &[&str]) -> Vec<String> {
                 Some(format!("{series} {during:?} {value}"))
             }
             Reading::Problem(text) => Some(text),
-            Reading::Server { .. } | Reading::Statement { .. } => None,
+            Reading::Server { .. } | Reading::Pace { .. } | Reading::Statement { .. } => None,
         }));
     }
     lines
@@ -160,4 +160,74 @@ fn the_counters_of_two_processes_behind_one_address_are_not_mixed() {
     assert_eq!(read.len(), 2, "{read:?}");
     assert_eq!(read[0], "process_start_time_seconds (0ns, 2s) 11");
     assert!(read[1].starts_with("several processes respond"), "{read:?}");
+}
+
+#[test]
+fn an_exporter_that_has_lost_its_server_gives_no_values() {
+    for gauge in ["mysql_up", "pg_up", "redis_up", "nginx_up", "pgbouncer_up", "phpfpm_up"] {
+        let scrapes = [1, 0].map(|is_up| format!("{gauge} {is_up}\nqueue 0\ncache_up 0"));
+
+        let read = readings(&["queue"], &[&scrapes[0], &scrapes[1]]);
+
+        assert_eq!(read, [format!("the exporter cannot reach its server (`{gauge}` is 0)")]);
+    }
+}
+
+#[test]
+fn node_js_has_its_longest_lag_and_a_cluster_is_not_one_core() {
+    let scrape = |seconds: u32, start: &str| {
+        format!(
+            "nodejs_version_info 1\nnodejs_eventloop_lag_seconds 0.001\nnodejs_eventloop_lag_max_seconds 0.4\n\
+             process_cpu_seconds_total {seconds}\n{start}"
+        )
+    };
+    let start = format!("{START_TIME} 5");
+
+    let process = measures(&[&scrape(0, &start), &scrape(1, &start)]);
+    let cluster = measures(&[&scrape(0, ""), &scrape(3, "")]);
+
+    assert_eq!(process, ["server_cpu 0.5", "server_event_loop_lag 0.4", "server_cpu_cores 0.5"]);
+    assert_eq!(cluster, ["server_event_loop_lag 0.4", "server_cpu_cores 1.5"]);
+}
+
+#[test]
+fn the_names_of_opentelemetry_give_the_same_measures() {
+    let scrape = |at: u32| {
+        format!(
+            "jvm_memory_used_bytes{{jvm_memory_pool_name=\"G1 Old Gen\",jvm_memory_type=\"heap\"}} 30\n\
+             jvm_memory_used_bytes{{jvm_memory_pool_name=\"Metaspace\",jvm_memory_type=\"non_heap\"}} 9\n\
+             jvm_cpu_recent_utilization_ratio 0.25\n\
+             jvm_gc_duration_seconds_sum{{jvm_gc_name=\"G1 Young Generation\"}} {at}\n\
+             http_server_request_duration_sum {at}\nhttp_server_request_duration_count {}",
+            10 * at
+        )
+    };
+
+    let expected = [
+        "server_cpu 0.25",
+        "server_heap 30",
+        "server_old_heap 30",
+        "server_gc 0.5",
+        "server_request_time 0.1",
+        "server_requests_active 0.5",
+    ];
+    assert_eq!(measures(&[&scrape(1), &scrape(2)]), expected);
+}
+
+#[test]
+fn the_servers_of_small_stacks_show_their_limits() {
+    for (scrape, expected) in [
+        (
+            "puma_max_threads{index=\"0\"} 5\npuma_max_threads{index=\"1\"} 5\npuma_pool_capacity{index=\"0\"} 0\npuma_pool_capacity{index=\"1\"} 2",
+            "server_workers 0.8",
+        ),
+        ("phpfpm_up 1\nphpfpm_active_processes 3\nphpfpm_total_processes 4", "server_workers 0.75"),
+        (
+            "pgbouncer_up 1\npgbouncer_databases_pool_size{database=\"real\",name=\"shop\"} 4\n\
+             pgbouncer_pools_server_active_connections{database=\"shop\",user=\"app\"} 1",
+            r#"server_pool{name="shop"} 0.25"#,
+        ),
+    ] {
+        assert_eq!(measures(&[scrape, scrape]), [expected]);
+    }
 }

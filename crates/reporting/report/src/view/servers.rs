@@ -2,7 +2,8 @@
 
 use hyperscale_metrics::{Measure, Unit};
 use hyperscale_results::{
-    ServerMetric, ServerSummary, StatementSummary, plain, pluralize, rounded_amount, shortened_name,
+    ServerMetric, ServerSummary, StatementSummary, plain, pluralize, rounded_amount,
+    shortened_statement,
 };
 
 use crate::view::table::ColumnKind::{Label, Number};
@@ -78,7 +79,7 @@ pub(crate) fn statement_table(servers: &[ServerSummary]) -> Table {
 
     let has_several = servers.iter().filter(|server| !server.statements.is_empty()).count() > 1;
     for (server, statement) in all.into_iter().take(STATEMENTS_MAX) {
-        let text = shortened_name(&statement.text, STATEMENT_CHARS_MAX);
+        let text = shortened_statement(&statement.text, STATEMENT_CHARS_MAX);
         let text = if has_several { format!("{}: {text}", server.name) } else { text };
         table.rows.push(statement_row(&text, statement));
     }
