@@ -8,6 +8,7 @@ from types import FrameType
 from .builds import suite as builds
 from .causes import experiments
 from .causes import suite as causes
+from .evidence import suite as evidence
 from .imports import suite as imports
 from .k6 import suite as k6
 from .locust import suite as locust
@@ -23,6 +24,7 @@ SUITES = {
     "locust": locust,
     "builds": builds,
     "causes": causes,
+    "evidence": evidence,
     "experiments": experiments,
     "imports": imports,
     "servers": servers,

@@ -110,7 +110,7 @@ class Bookshop(Stack):
             CREATE TABLE books AS SELECT id, 'Book ' || id AS title, 1000000 AS copies FROM generate_series(1, 5000) id;
             ALTER TABLE books ADD PRIMARY KEY (id);
             CREATE TABLE ratings AS SELECT id, id % 5000 AS book, id % 5000 AS unindexed_book
-                FROM generate_series(1, 150000) id;
+                FROM generate_series(1, 750000) id;
             CREATE INDEX ON ratings (book);
             ANALYZE""")
         database_url = self.database.url() + "?sslmode=disable"
@@ -156,7 +156,7 @@ class BoxOffice(Stack):
             GRANT SELECT ON performance_schema.* TO monitor@'127.0.0.1';
             CREATE TABLE shows (id INT PRIMARY KEY, seats INT) SELECT seq AS id, 1000000 AS seats FROM seq_1_to_5000;
             CREATE TABLE tickets (id INT PRIMARY KEY, show_id INT, unindexed_show INT, INDEX (show_id))
-                SELECT seq AS id, seq % 5000 AS show_id, seq % 5000 AS unindexed_show FROM seq_1_to_50000""")
+                SELECT seq AS id, seq % 5000 AS show_id, seq % 5000 AS unindexed_show FROM seq_1_to_150000""")
 
         app, redis = free_port(), free_port()
         variables = {"DATABASE": self.database.url(), "PORT": app, "NODE_PATH": REPOSITORY / ".ci/node/node_modules"}

@@ -31,7 +31,7 @@ def list_books():
     sessions.append(b"x" * int(setting("LEAK_BYTES")))
     with pool.connection() as database:
         database.execute("SELECT pg_sleep(%s)", [QUERY_SECONDS])
-        books = database.execute("SELECT id, title FROM books ORDER BY id LIMIT 25").fetchall()
+        books = database.execute("SELECT id, title FROM books ORDER BY id LIMIT 150").fetchall()
         for book, _ in books if setting("LOOP") else []:
             database.execute("SELECT copies FROM books WHERE id = %s", [book])
     return books

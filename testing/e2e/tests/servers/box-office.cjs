@@ -31,7 +31,7 @@ const routes = {
   "/list": () => transaction(async database => {
     sessions.push(Buffer.alloc(setting("LEAK_BYTES"), 1));
     await database.query("SELECT SLEEP(?)", [QUERY_SECONDS]);
-    const [shows] = await database.query("SELECT id FROM shows ORDER BY id LIMIT 25");
+    const [shows] = await database.query("SELECT id FROM shows ORDER BY id LIMIT 150");
     // With `execute`, the server prepares the statement.
     const send = setting("PREPARED") ? database.execute : database.query;
     for (const { id } of setting("LOOP") ? shows : []) await send.call(database, "SELECT seats FROM shows WHERE id = ?", [id]);
