@@ -21,7 +21,7 @@ workflows:
     load: { rate: 200/s, duration: 40s, max_vus: 2000 }
     steps: [ { get: / } ]
 thresholds: [ latency.p90 < 500ms ]
-run: { datacenters: all }
+run: { datacenters: all, max_missing: 10% }
 ```
 
 ```sh
